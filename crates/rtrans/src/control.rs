@@ -2,6 +2,9 @@
 //!
 //! Controls are written in the same batches as records, and are committed with them. Replaying them rebuilds the
 //! [`LogState`]. The controls of a batch have a checksum of their own.
+//!
+//! A *fork* is the start of a new timeline. A *gap* is a range of ids without records: they are *lost* to corruption,
+//! or were *skipped* on purpose. A *source* is an input, such as a file, whose progress the log stores.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -188,11 +191,12 @@ impl LogState {
             return gaps.clone().any(|gap| gap.start <= first && gap.end >= upto);
         }
         // One corruption may span several gaps.
-        let mut unmarked = first.max(self.first);
-        while let Some(gap) = gaps.clone().find(|gap| unmarked < upto && gap.contains(&unmarked)) {
-            unmarked = gap.end;
+        let mut first_unmarked = first.max(self.first);
+        while let Some(gap) = gaps.clone().find(|gap| first_unmarked < upto && gap.contains(&first_unmarked))
+        {
+            first_unmarked = gap.end;
         }
-        unmarked >= upto
+        first_unmarked >= upto
     }
 
     /// Returns true if the known gap `first..=last` consists of skipped ids.
@@ -221,8 +225,8 @@ impl LogState {
                 Control::ExternalPosition { name, position } => (&self.external_positions, name, position),
                 _ => continue,
             };
-            let known = positions.get(name).map_or(0, |known| known.generation);
-            position.generation = position.generation.max(known.saturating_add(1));
+            let stored = positions.get(name).map_or(0, |stored| stored.generation);
+            position.generation = position.generation.max(stored.saturating_add(1));
         }
     }
 
@@ -279,9 +283,9 @@ fn keep_newer_position(
     name: &ConsumerName,
     position: Position,
 ) {
-    let known = positions.entry(name.clone()).or_default();
-    if position.generation >= known.generation {
-        *known = position;
+    let stored = positions.entry(name.clone()).or_default();
+    if position.generation >= stored.generation {
+        *stored = position;
     }
 }
 
@@ -363,35 +367,44 @@ pub(crate) fn decode(body: &[u8]) -> Option<(&[u8], Vec<Control>)> {
     while !bytes.is_empty() {
         let ([kind, name_len], rest) = bytes.split_first_chunk()?;
         let (name, numbers) = rest.split_at_checked(usize::from(*name_len))?;
-        let one = u64_at(numbers, 0)?;
-        let two = u64_at(numbers, 8)?;
+        let first_number = u64_at(numbers, 0)?;
+        let second_number = u64_at(numbers, 8)?;
         bytes = numbers.get(16..)?;
-        controls.extend(decode_one(*kind, name, one, two));
+        controls.extend(decode_one(*kind, name, first_number, second_number));
     }
     Some((rest, controls))
 }
 
-fn decode_one(kind: u8, name: &[u8], one: u64, two: u64) -> Option<Control> {
+fn decode_one(kind: u8, name: &[u8], first_number: u64, second_number: u64) -> Option<Control> {
     match kind {
         1 | 6 => {
             let name = ConsumerName::new(std::str::from_utf8(name).ok()?).ok()?;
-            let position = Position { transid: one, generation: two, ..Position::default() };
+            let position =
+                Position { transid: first_number, generation: second_number, ..Position::default() };
             Some(if kind == 1 {
                 Control::Position { name, position }
             } else {
                 Control::ExternalPosition { name, position }
             })
         }
-        2 => Some(Control::First(one)),
-        3 => Some(Control::Finalized(one)),
-        4 => Some(Control::Epoch(one)),
-        5 if name == SKIPPED => Some(Control::Skipped { first: one, last: two }),
-        5 => Some(Control::Lost { first: one, last: two }),
-        7 => Some(Control::Fork(Fork { timeline: one, after: two, is_rollback: name != OPENED })),
+        2 => Some(Control::First(first_number)),
+        3 => Some(Control::Finalized(first_number)),
+        4 => Some(Control::Epoch(first_number)),
+        5 if name == SKIPPED => Some(Control::Skipped { first: first_number, last: second_number }),
+        5 => Some(Control::Lost { first: first_number, last: second_number }),
+        7 => Some(Control::Fork(Fork {
+            timeline: first_number,
+            after: second_number,
+            is_rollback: name != OPENED,
+        })),
 
         8 => {
-            let key = AppendKey { key: name.try_into().ok()?, digest: low_half(two) };
-            Some(Control::Keyed(KeyedAppend { key, first: TransId::new(one)?, count: low_half(two >> 32) }))
+            let key = AppendKey { key: name.try_into().ok()?, digest: low_half(second_number) };
+            Some(Control::Keyed(KeyedAppend {
+                key,
+                first: TransId::new(first_number)?,
+                count: low_half(second_number >> 32),
+            }))
         }
         9 => {
             let (key, rest) = name.split_first_chunk()?;
@@ -399,20 +412,20 @@ fn decode_one(kind: u8, name: &[u8], one: u64, two: u64) -> Option<Control> {
                 key: SourceKey(*key),
                 start: u64_at(rest, 0)?,
                 count: u64_at(rest, 8)?,
-                first: TransId::new(one)?,
-                last: TransId::new(two)?,
+                first: TransId::new(first_number)?,
+                last: TransId::new(second_number)?,
                 is_doubtful: *rest.get(16)? != 0,
             }))
         }
         10 => Some(Control::SourcesIncomplete),
-        11 => Some(Control::SourcesInDoubt { first: one, last: two }),
+        11 => Some(Control::SourcesInDoubt { first: first_number, last: second_number }),
         12 => {
             let (key, piece) = name.split_first_chunk()?;
             Some(Control::SourceLabel {
                 key: SourceKey(*key),
-                offset: one,
+                offset: first_number,
                 piece: piece.to_vec(),
-                stored_at: two,
+                stored_at: second_number,
             })
         }
         _ => None,

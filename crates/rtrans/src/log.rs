@@ -1,4 +1,9 @@
-//! `Log`: the handle of the one writer. It passes appends to the group commit, and reads to the reader.
+//! `Log`: the entry point of this crate, and the handle of a log's only writer. It opens and recovers the log, passes
+//! appends to the group commit, and passes reads to its `Reader`.
+//!
+//! A *ticket* is the handle of an asynchronous append. A *control* is a change to the log's metadata, committed
+//! together
+//! with records. The *parameters* are the log's layout settings, which are stored in the file `metadata`.
 
 use std::fmt;
 use std::ops::RangeBounds;
@@ -149,16 +154,16 @@ impl Log {
         self.inner.commit.failure()
     }
 
-    pub(crate) fn open_dir(dir: &Path, options: Options, may_follow: bool) -> Result<Log, Error> {
+    pub(crate) fn open_dir(dir: &Path, options: Options, may_open_follower: bool) -> Result<Log, Error> {
         let disk = if options.create == Create::Never { open_dir(dir)? } else { Disk::open(dir)? };
-        Log::open_as(&disk, &Clock::system(), options, may_follow)
+        Log::open_as(&disk, &Clock::system(), options, may_open_follower)
     }
 
-    fn open_as(disk: &Disk, clock: &Clock, options: Options, may_follow: bool) -> Result<Log, Error> {
+    fn open_as(disk: &Disk, clock: &Clock, options: Options, may_open_follower: bool) -> Result<Log, Error> {
         options.validate()?;
         ensure_no_foreign_files(disk)?;
         let lock = ownership::lock(disk)?;
-        if !may_follow && ownership::is_follower(disk)? {
+        if !may_open_follower && ownership::is_follower(disk)? {
             return Err(Error::Follower { path: disk.root().to_owned() });
         }
 
@@ -494,20 +499,21 @@ impl Log {
         level: Level,
     ) -> Result<Entry<'a>, Error> {
         let bytes_max = u64::from(self.inner.commit.options.record_bytes_max);
-        let mut sum = 0u64;
+        let mut batch_bytes = 0u64;
         for record in records {
             let bytes = record.payload.len() as u64;
             if bytes > bytes_max {
                 return Err(Error::TooLarge { bytes, bytes_max });
             }
-            sum = sum.saturating_add(bytes).saturating_add(crate::frame::FRAME_HEADER_BYTES as u64);
+            batch_bytes =
+                batch_bytes.saturating_add(bytes).saturating_add(crate::frame::FRAME_HEADER_BYTES as u64);
         }
 
         // The limit for a whole batch is the larger of the record and batch limits, plus 1 MiB.
         let bytes_max =
             bytes_max.max(u64::from(self.inner.commit.options.batch_bytes_max)).saturating_add(1 << 20);
-        if sum > bytes_max {
-            return Err(Error::TooLarge { bytes: sum, bytes_max });
+        if batch_bytes > bytes_max {
+            return Err(Error::TooLarge { bytes: batch_bytes, bytes_max });
         }
         Ok(Entry { records, controls, level: level.max(Level::Os), ..Entry::default() })
     }
@@ -606,7 +612,7 @@ fn open_parameters(disk: &Disk, options: &Options) -> Result<Parameters, Error> 
             let parameters = options.parameters.unwrap_or_else(Parameters::format_2);
             let is_new = matches!(error, Error::NotALog { .. });
             if is_new { parameters.validate_new() } else { parameters.validate() }?;
-            if !is_new && !is_written_under(disk, &parameters)? {
+            if !is_new && !can_restore_metadata(disk, &parameters)? {
                 return Err(error);
             }
             positions::ensure_dir(disk)?;
@@ -618,11 +624,12 @@ fn open_parameters(disk: &Disk, options: &Options) -> Result<Parameters, Error> 
 }
 
 /// Returns true if the file `metadata` is missing, and the data files were written with these parameters.
-fn is_written_under(disk: &Disk, parameters: &Parameters) -> Result<bool, Error> {
-    let is_missing = if_exists(disk.stat(Path::new(METADATA))).is_ok_and(|there| there.is_none());
+fn can_restore_metadata(disk: &Disk, parameters: &Parameters) -> Result<bool, Error> {
+    let is_missing = if_exists(disk.stat(Path::new(METADATA))).is_ok_and(|stat| stat.is_none());
     Ok(is_missing && format2::metadata_crc(disk)? == Some(parameters.checksum()))
 }
 
+/// Removes the temporary files that a crash has left before they were renamed into place.
 fn remove_unpublished(disk: &Disk) -> Result<(), Error> {
     for entry in disk.list(Path::new(""))?.iter().filter(|entry| host::is_unpublished(&entry.name)) {
         if_exists(disk.remove_file(Path::new(&entry.name)))?;

@@ -1,5 +1,6 @@
-//! `Skips`: the ids that [`Log::skip_to`](crate::Log::skip_to) has left without a record. Because of them, a difference
-//! of ids is not a number of records: [`Skips::count`] is.
+//! `Skips`: the ids that [`Log::skip_to`](crate::Log::skip_to) has left without a record, as when a log catches up with
+//! a table that is ahead of it. Subtracting two ids therefore does not count the records between them: use
+//! [`Skips::count`].
 
 use std::ops::Range;
 
@@ -40,7 +41,7 @@ impl Skips {
         self.containing(id).map_or(id, |range| range.end)
     }
 
-    /// Returns the id after the last one before `end` that is not skipped.
+    /// Lowers the exclusive bound `end` past any skipped ids directly before it.
     pub(crate) fn end_before(&self, end: u64) -> u64 {
         self.containing(end.saturating_sub(1)).map_or(end, |range| range.start)
     }
@@ -60,13 +61,13 @@ impl Skips {
         self.runs(ids).map(|run| run.end - run.start).sum()
     }
 
-    /// Returns the id at which the last `count` records among `ids` begin: `ids.start` if there are not as many.
+    /// Returns the id at which the last `count` records among `ids` begin, or `ids.start` if there are fewer.
     pub(crate) fn start_of_last(&self, ids: Range<u64>, count: u64) -> u64 {
-        let Some(mut earlier) = self.count(ids.clone()).checked_sub(count) else { return ids.start };
+        let Some(mut records_to_skip) = self.count(ids.clone()).checked_sub(count) else { return ids.start };
         for run in self.runs(ids.clone()) {
-            match earlier.checked_sub(run.end - run.start) {
-                Some(left) => earlier = left,
-                None => return run.start + earlier,
+            match records_to_skip.checked_sub(run.end - run.start) {
+                Some(remainder) => records_to_skip = remainder,
+                None => return run.start + records_to_skip,
             }
         }
         ids.end.max(ids.start)

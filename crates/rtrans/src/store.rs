@@ -1,4 +1,9 @@
 //! `Store` and `Segments`: the write side and the read side of a log's files. Both dispatch to format 1 or format 2.
+//! This store is the log's local directory, and not the store of sealed chunks.
+//!
+//! A *control* is a change to the log's metadata. *Marks* are the controls for consumer positions and timelines, which
+//! format 1 keeps in a file of that name. A position past the end of the log is *clamped*: moved back to the last
+//! record. The file `tail` tells other processes and the next recovery how far the log is written and durable.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -93,9 +98,9 @@ impl Store {
     /// To callers, a change during a commit is indistinguishable from one just after it.
     pub(crate) fn ensure_intact(&self, level: Level) -> Result<CheckLevel, Error> {
         match self {
-            Store::Format1(one) => {
-                let check_level = one.ownership.ensure_owner()?;
-                one.writer.ensure_intact(check_level).map(|()| check_level)
+            Store::Format1(v1) => {
+                let check_level = v1.ownership.ensure_owner()?;
+                v1.writer.ensure_intact(check_level).map(|()| check_level)
             }
             Store::Format2(writer) => writer.ensure_intact(level),
         }
@@ -119,7 +124,7 @@ impl Store {
 
         self.state().adjust(&mut outgoing.controls);
         match self {
-            Store::Format1(one) => one.write(outgoing),
+            Store::Format1(v1) => v1.write(outgoing),
             Store::Format2(writer) => writer.write(outgoing),
         }
     }
@@ -131,7 +136,7 @@ impl Store {
             return Ok(());
         }
         let synced = match self {
-            Store::Format1(one) => one.sync(),
+            Store::Format1(v1) => v1.sync(),
             Store::Format2(writer) => writer.sync(),
         };
         synced.map_err(Error::non_retryable)?;
@@ -142,7 +147,7 @@ impl Store {
     /// Makes all writes visible to readers. They must have reached the durability level that their producers requested.
     pub(crate) fn publish(&self) {
         match self {
-            Store::Format1(one) => one.writer.publish(),
+            Store::Format1(v1) => v1.writer.publish(),
             Store::Format2(writer) => writer.publish(),
         }
     }
@@ -150,8 +155,8 @@ impl Store {
     /// Makes all writes durable, and removes the padding of format 1, before the log is closed or suspended.
     pub(crate) fn finish(&mut self) -> Result<(), Error> {
         self.sync()?;
-        if let Store::Format1(one) = self {
-            one.writer.finish().map_err(Error::non_retryable)?;
+        if let Store::Format1(v1) = self {
+            v1.writer.finish().map_err(Error::non_retryable)?;
         }
         Ok(())
     }
@@ -159,10 +164,10 @@ impl Store {
     /// Closes all files. What was written to them is durable, or the log has failed.
     pub(crate) fn close_files(&mut self) {
         match self {
-            Store::Format1(one) => {
-                one.watched_dir = None;
-                one.positions.clear();
-                one.writer.suspend();
+            Store::Format1(v1) => {
+                v1.watched_dir = None;
+                v1.positions.clear();
+                v1.writer.suspend();
             }
             Store::Format2(writer) => writer.suspend(),
         }
@@ -171,14 +176,14 @@ impl Store {
     /// Reopens the files that appends need. May be repeated after a retryable error.
     pub(crate) fn open_files(&mut self) -> Result<(), Error> {
         match self {
-            Store::Format1(one) => one.writer.resume(),
+            Store::Format1(v1) => v1.writer.resume(),
             Store::Format2(writer) => writer.resume(),
         }
     }
 
     pub(crate) fn ownership(&mut self) -> &mut Ownership {
         match self {
-            Store::Format1(one) => &mut one.ownership,
+            Store::Format1(v1) => &mut v1.ownership,
             Store::Format2(writer) => &mut writer.ownership,
         }
     }
@@ -186,21 +191,21 @@ impl Store {
     /// Returns the id of the next record.
     pub(crate) fn next(&self) -> u64 {
         match self {
-            Store::Format1(one) => one.writer.next(),
+            Store::Format1(v1) => v1.writer.next(),
             Store::Format2(writer) => writer.at.next,
         }
     }
 
     pub(crate) fn state(&self) -> &LogState {
         match self {
-            Store::Format1(one) => &one.state,
+            Store::Format1(v1) => &v1.state,
             Store::Format2(writer) => &writer.state,
         }
     }
 
     pub(crate) fn tail(&self) -> Tail {
         match self {
-            Store::Format1(one) => one.tail(),
+            Store::Format1(v1) => v1.tail(),
             Store::Format2(writer) => writer.tail(),
         }
     }
@@ -222,7 +227,7 @@ impl Store {
     /// Removes all records after `after`, durably.
     pub(crate) fn roll_back(&mut self, after: u64, now_micros: u64) -> Result<(), Error> {
         match self {
-            Store::Format1(one) => one.roll_back(after, now_micros).map_err(Error::non_retryable),
+            Store::Format1(v1) => v1.roll_back(after, now_micros).map_err(Error::non_retryable),
             Store::Format2(writer) => writer.roll_back(after, now_micros),
         }
     }
@@ -231,9 +236,9 @@ impl Store {
     /// first id.
     pub(crate) fn drop_before(&mut self, first: u64) -> Result<(), Error> {
         match self {
-            Store::Format1(one) => {
-                let first = one.writer.trim_before(first)?;
-                one.state.apply(&Control::First(first));
+            Store::Format1(v1) => {
+                let first = v1.writer.trim_before(first)?;
+                v1.state.apply(&Control::First(first));
             }
             Store::Format2(writer) => writer.drop_before(first),
         }
@@ -257,11 +262,11 @@ impl Store {
     /// descriptors run out, the call succeeds: the controls are applied in memory, and written before the next batch.
     fn write_controls(&mut self, controls: Vec<Control>) -> Result<(), Error> {
         let written = match self {
-            Store::Format1(one) => {
+            Store::Format1(v1) => {
                 for control in &controls {
-                    one.state.apply(control);
+                    v1.state.apply(control);
                 }
-                one.publish_marks()
+                v1.publish_marks()
             }
             Store::Format2(writer) => {
                 let mut outgoing = PendingBatch::new(writer.at.next, Vec::new(), Vec::new());
@@ -288,7 +293,7 @@ impl Store {
             return Ok(());
         }
         match self {
-            Store::Format1(one) => one.publish_marks()?,
+            Store::Format1(v1) => v1.publish_marks()?,
             Store::Format2(writer) => {
                 let mut outgoing = PendingBatch::new(writer.at.next, Vec::new(), Vec::new());
                 outgoing.controls = writer.state.marks();
@@ -301,7 +306,7 @@ impl Store {
 
     fn has_unwritten_marks(&mut self) -> &mut bool {
         match self {
-            Store::Format1(one) => &mut one.has_unwritten_marks,
+            Store::Format1(v1) => &mut v1.has_unwritten_marks,
             Store::Format2(writer) => &mut writer.has_unwritten_marks,
         }
     }
@@ -357,7 +362,7 @@ impl Format1 {
         state.apply(&Control::First(segments.bounds().0));
         segments.timelines.put(&state.timelines);
 
-        let one = Format1 {
+        let v1 = Format1 {
             disk: disk.clone(),
             ownership,
             durable_next: writer.next(),
@@ -367,7 +372,7 @@ impl Format1 {
             has_unwritten_marks: false,
             positions: BTreeMap::new(),
         };
-        let store = Store::Format1(Box::new(one));
+        let store = Store::Format1(Box::new(v1));
         Ok(OpenedStore { store, segments: Segments::Format1(segments), recovery, pool: None })
     }
 
@@ -464,16 +469,16 @@ impl Segments {
     /// Returns the directory that contains the log.
     pub(crate) fn disk(&self) -> &Disk {
         match self {
-            Segments::Format1(one) => &one.files.disk,
-            Segments::Format2(two) => &two.disk,
+            Segments::Format1(v1) => &v1.files.disk,
+            Segments::Format2(v2) => &v2.disk,
         }
     }
 
     /// Returns the first id, and the id after the last record. Both are equal if there are no records.
     pub(crate) fn bounds(&self) -> (u64, u64) {
         match self {
-            Segments::Format1(one) => one.bounds(),
-            Segments::Format2(two) => two.visible_bounds(),
+            Segments::Format1(v1) => v1.bounds(),
+            Segments::Format2(v2) => v2.visible_bounds(),
         }
     }
 
@@ -481,7 +486,7 @@ impl Segments {
     pub(crate) fn with_skips<T>(&self, read: impl FnOnce(&Skips) -> T) -> T {
         match self {
             Segments::Format1(_) => read(&Skips::default()),
-            Segments::Format2(two) => two.with_skips(read),
+            Segments::Format2(v2) => v2.with_skips(read),
         }
     }
 
@@ -493,8 +498,8 @@ impl Segments {
 
     pub(crate) fn read(&self, id: u64) -> Result<Record, Error> {
         match self {
-            Segments::Format1(one) => one.read(id),
-            Segments::Format2(two) => two.read(id),
+            Segments::Format1(v1) => v1.read(id),
+            Segments::Format2(v2) => v2.read(id),
         }
     }
 
@@ -502,7 +507,7 @@ impl Segments {
     pub(crate) fn peek(&self, id: u64) -> Option<Peeked> {
         match self {
             Segments::Format1(_) => None,
-            Segments::Format2(two) => two.peek(id),
+            Segments::Format2(v2) => v2.peek(id),
         }
     }
 
@@ -514,8 +519,8 @@ impl Segments {
         buffer: Vec<u8>,
     ) -> Result<RecordBatch, Error> {
         match self {
-            Segments::Format1(one) => one.read_run(ids.start, ids.end, bytes_max),
-            Segments::Format2(two) => two.run(ids, bytes_max, buffer),
+            Segments::Format1(v1) => v1.read_run(ids.start, ids.end, bytes_max),
+            Segments::Format2(v2) => v2.run(ids, bytes_max, buffer),
         }
     }
 
@@ -529,15 +534,15 @@ impl Segments {
     ) -> Result<u64, Error> {
         match self {
             // The index entries contain the types, but reading them is no cheaper than reading the records.
-            Segments::Format1(one) => {
-                let batch = one.read_run(ids.start, ids.end, RUN_BYTES)?;
+            Segments::Format1(v1) => {
+                let batch = v1.read_run(ids.start, ids.end, RUN_BYTES)?;
                 batch
                     .records()
                     .filter(|record| types.contains(&record.type_no.0))
                     .for_each(|record| found.push(record));
                 Ok(batch.first().get().saturating_add(batch.len() as u64))
             }
-            Segments::Format2(two) => two.select(types, ids, found),
+            Segments::Format2(v2) => v2.select(types, ids, found),
         }
     }
 
@@ -547,7 +552,7 @@ impl Segments {
                 what: "format 1 does not store append timestamps",
                 instead: "import the log into a new log of format 2, or search by the records' content",
             }),
-            Segments::Format2(two) => Ok(two.seek_time(micros, now)?.and_then(TransId::new)),
+            Segments::Format2(v2) => Ok(v2.seek_time(micros, now)?.and_then(TransId::new)),
         }
     }
 
@@ -563,8 +568,8 @@ impl Segments {
     /// writer.
     pub(crate) fn timelines(&self) -> &PublishedTimelines {
         match self {
-            Segments::Format1(one) => &one.timelines,
-            Segments::Format2(two) => &two.timelines,
+            Segments::Format1(v1) => &v1.timelines,
+            Segments::Format2(v2) => &v2.timelines,
         }
     }
 }
@@ -586,23 +591,23 @@ pub(crate) fn adopt_positions(
     let last = store.next().saturating_sub(1);
     let positions = positions::all(disk, state)?;
 
-    let beyond = positions.iter().filter(|(_, position)| position.transid > last);
-    let clamped: Vec<Clamped> = beyond
+    let positions_past_end = positions.iter().filter(|(_, position)| position.transid > last);
+    let clamped: Vec<Clamped> = positions_past_end
         .map(|(name, position)| Clamped { name: name.as_str().to_owned(), from: position.transid, to: last })
         .collect();
     let timelines = positions.values().map(|position| position.timeline);
-    let ahead = timelines.filter(|timeline| state.timelines.is_ahead(*timeline)).max();
+    let future_timeline = timelines.filter(|timeline| state.timelines.is_ahead(*timeline)).max();
 
     let mut controls = Vec::new();
     for (name, position) in positions {
-        let known = state.positions.get(&name);
-        if known.is_none_or(|known| known.generation < position.generation) {
+        let stored = state.positions.get(&name);
+        if stored.is_none_or(|stored| stored.generation < position.generation) {
             controls.push(Control::Position { name, position });
         }
     }
-    if !clamped.is_empty() || ahead.is_some() || !was_closed && !store.has_controls() && last > 0 {
+    if !clamped.is_empty() || future_timeline.is_some() || !was_closed && !store.has_controls() && last > 0 {
         controls.push(Control::Fork(
-            state.timelines.fork(last, now_micros.max(ahead.unwrap_or(0).saturating_add(1))),
+            state.timelines.fork(last, now_micros.max(future_timeline.unwrap_or(0).saturating_add(1))),
         ));
     }
 

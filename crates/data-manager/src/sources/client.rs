@@ -1,4 +1,5 @@
-//! The HTTP clients, with their certificates, proxies, timeouts and allowed addresses.
+//! Builds the HTTP clients with which the data manager downloads chunks: their certificates, proxies, timeouts and
+//! allowed addresses. Also converts their errors into `SourceError`s, whose kind decides whether a download retries.
 
 use std::error::Error as StdError;
 use std::path::PathBuf;
@@ -16,9 +17,9 @@ use crate::options::{Network, Options};
 use crate::sources::address::{check_address, refusal};
 use crate::sources::failure::SourceResult;
 
-const CONNECT_MAX: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const IDLE_CONNECTIONS_MAX: usize = 256;
-const IDLE_MAX: Duration = Duration::from_mins(1);
+const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
 /// The maximum number of header lines of an HTTP/1 response. The connection's read buffer of 408 KiB limits their
 /// length.
 const HEADERS_MAX: usize = 100;
@@ -102,10 +103,10 @@ impl Connector {
         let mut builder = Client::builder()
             .user_agent(concat!("loghold/", env!("CARGO_PKG_VERSION")))
             .redirect(reqwest::redirect::Policy::none())
-            .connect_timeout(CONNECT_MAX)
+            .connect_timeout(CONNECT_TIMEOUT)
             .tcp_nodelay(true)
             .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
-            .pool_idle_timeout(IDLE_MAX)
+            .pool_idle_timeout(IDLE_TIMEOUT)
             .http1_max_headers(HEADERS_MAX)
             .http2_max_header_list_size(HTTP2_HEADER_BYTES_MAX)
             .http2_initial_stream_window_size(HTTP2_STREAM_WINDOW_BYTES)
@@ -149,14 +150,14 @@ impl Resolve for FilteringResolver {
         let is_proxy = self.proxy_hosts.contains(&host);
         Box::pin(async move {
             let mut allowed = Vec::new();
-            let mut refused = None;
-            for found in tokio::net::lookup_host((host.as_str(), 0)).await?.take(ADDRESSES_MAX) {
-                match check_address(found.ip(), network) {
-                    Err(kind) if !is_proxy => refused = Some((found.ip(), kind)),
-                    _ => allowed.push(found),
+            let mut last_rejected = None;
+            for address in tokio::net::lookup_host((host.as_str(), 0)).await?.take(ADDRESSES_MAX) {
+                match check_address(address.ip(), network) {
+                    Err(kind) if !is_proxy => last_rejected = Some((address.ip(), kind)),
+                    _ => allowed.push(address),
                 }
             }
-            match refused {
+            match last_rejected {
                 Some((ip, kind)) if allowed.is_empty() => {
                     Err(SourceError::refused(refusal(&format!("{host} ({ip})"), kind, network)).into())
                 }
@@ -170,8 +171,8 @@ impl Resolve for FilteringResolver {
 /// because it may contain credentials.
 pub(super) fn failure(error: reqwest::Error) -> SourceError {
     let error = error.without_url();
-    if let Some(ours) = cause::<SourceError>(&error) {
-        return ours.clone();
+    if let Some(source_error) = cause::<SourceError>(&error) {
+        return source_error.clone();
     }
     let failure = failure_of_connection(&error);
     if error.is_builder() { SourceError { kind: SourceErrorKind::Refused, ..failure } } else { failure }

@@ -1,4 +1,8 @@
-//! Files over HTTP and HTTPS. A few redirects are followed.
+//! `HttpSource`: downloads the files of chunks over HTTP and HTTPS, whole or in *parts* (byte ranges), and lists
+//! directories from a server's index pages.
+//!
+//! It follows redirects itself, so that each target's address is checked and gets only its own configured headers. A
+//! *validator* is the `ETag` that ensures that all parts come from one version of a file.
 
 use std::fmt;
 use std::sync::Arc;
@@ -30,7 +34,7 @@ const REDIRECTS_MAX: u32 = 10;
 const BULK_BYTES_MIN: u64 = 1 << 20;
 const LISTING_PAGE_BYTES_MAX: usize = 64 << 20;
 /// The pages of a listing are small. One that takes longer than this has stalled.
-const LISTING_PAGE_MAX: Duration = Duration::from_mins(1);
+const LISTING_PAGE_TIMEOUT: Duration = Duration::from_mins(1);
 const LISTING_REQUESTS_MAX: usize = 8;
 
 /// A web server as a source.
@@ -41,7 +45,7 @@ pub struct HttpSource {
     /// For long bodies over TLS: HTTP/1, with one connection for each.
     bulk: Arc<Connector>,
     /// For all other requests over TLS: HTTP/2 if the server offers it.
-    mixed: Arc<Connector>,
+    multiplexed: Arc<Connector>,
     /// Shared by all clones, and loaded anew for each fetch and each page of a listing.
     headers: Arc<ArcSwap<RequestHeaders>>,
     network: Network,
@@ -57,7 +61,7 @@ impl HttpSource {
         Ok(HttpSource {
             plain: Connector::new(options, Versions::Plain)?,
             bulk: Connector::new(options, Versions::Http1)?,
-            mixed: Connector::new(options, Versions::Any)?,
+            multiplexed: Connector::new(options, Versions::Any)?,
             headers: Arc::new(ArcSwap::from_pointee(options.headers.clone())),
             network: options.network,
             clock,
@@ -89,20 +93,29 @@ impl HttpSource {
         request: &FetchRequest,
         url: &mut Url,
     ) -> SourceResult<(AcceptedResponse, Response)> {
-        let is_long = response::requested_bytes(request) >= BULK_BYTES_MIN;
+        let is_bulk = response::requested_bytes(request) >= BULK_BYTES_MIN;
         // The fallback requests have the same headers. If one succeeded only because of a renewed token, the server
         // would seem to reject ranges, and the file would start over.
-        let configured = self.headers.load_full();
-        let mut response = self.follow(is_long, url, &configured, conditions(request)?).await?;
+        let configured_headers = self.headers.load_full();
+        let mut response =
+            self.send_following_redirects(is_bulk, url, &configured_headers, conditions(request)?).await?;
         if response::may_be_part(request, response.status(), response.headers()) {
             drop(response);
-            let whole = FetchRequest { range: None, ..request.clone() };
-            response = self.follow(is_long, url, &configured, conditions(&whole)?).await?;
+            let whole_file_request = FetchRequest { range: None, ..request.clone() };
+            response = self
+                .send_following_redirects(is_bulk, url, &configured_headers, conditions(&whole_file_request)?)
+                .await?;
         } else if response::may_reject_range(request, response.status()) {
             for fallback in response::fallback_requests(request) {
-                let other = self.follow(is_long, url, &configured, conditions(&fallback)?).await?;
-                if response::replaces_rejection(&fallback, other.status(), other.headers()) {
-                    response = other;
+                let fallback_response = self
+                    .send_following_redirects(is_bulk, url, &configured_headers, conditions(&fallback)?)
+                    .await?;
+                if response::replaces_rejection(
+                    &fallback,
+                    fallback_response.status(),
+                    fallback_response.headers(),
+                ) {
+                    response = fallback_response;
                     break;
                 }
             }
@@ -110,7 +123,7 @@ impl HttpSource {
 
         let status = response.status();
         let is_denied = matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
-        if is_denied && configured.of(url).is_some() {
+        if is_denied && configured_headers.of(url).is_some() {
             // The token may have expired just before its renewal, so this is not permanent. Other prefixes of the
             // origin have other tokens, so it must not open the circuit breaker either.
             let message = format!("the source returned {status}; are its request headers outdated?");
@@ -124,11 +137,11 @@ impl HttpSource {
     /// Sends a request to `url`, and follows redirects, each of which changes it.
     ///
     /// The configured headers are selected for each URL separately, so a redirect cannot take them out of their prefix.
-    async fn follow(
+    async fn send_following_redirects(
         &self,
-        is_long: bool,
+        is_bulk: bool,
         url: &mut Url,
-        configured: &RequestHeaders,
+        configured_headers: &RequestHeaders,
         conditions: HeaderMap,
     ) -> SourceResult<Response> {
         let mut visited = Vec::new();
@@ -136,19 +149,19 @@ impl HttpSource {
             address::check_host(url, self.network)?;
             let connector = match url.scheme() {
                 "http" => &self.plain,
-                _ if is_long => &self.bulk,
-                _ => &self.mixed,
+                _ if is_bulk => &self.bulk,
+                _ => &self.multiplexed,
             };
 
             let mut headers = conditions.clone();
-            if let Some(selected) = configured.of(url) {
+            if let Some(selected) = configured_headers.of(url) {
                 connector.ensure_hidden_from_proxy(url)?;
                 headers.extend(selected.clone());
             }
 
             let sent = connector.client()?.get(url.clone()).headers(headers).send().await;
             let response = sent.map_err(client::failure)?;
-            match redirect(url, response.status(), response.headers())? {
+            match redirect_target(url, response.status(), response.headers())? {
                 None => return Ok(response),
                 Some(next) if next == *url || visited.contains(&next) => {
                     return Err(SourceError::permanent("redirect loop"));
@@ -167,7 +180,7 @@ impl HttpSource {
                 return Ok(tree.into_files());
             }
             let mut pages = stream::iter(directories)
-                .map(|url| async move { self.page(url.clone()).await.map(|page| (url, page)) })
+                .map(|url| async move { self.fetch_listing_page(url.clone()).await.map(|page| (url, page)) })
                 .buffer_unordered(LISTING_REQUESTS_MAX);
             while let Some((url, page)) = pages.try_next().await? {
                 tree.add_page(&url, &page).map_err(|error| with_url(&url, error))?;
@@ -175,7 +188,7 @@ impl HttpSource {
         }
     }
 
-    async fn page(&self, mut url: Url) -> SourceResult<Bytes> {
+    async fn fetch_listing_page(&self, mut url: Url) -> SourceResult<Bytes> {
         let request = FetchRequest { url: url.clone(), range: None, validator: None };
         let read = async {
             let (accepted, response) = self.send_validated(&request, &mut url).await?;
@@ -189,7 +202,7 @@ impl HttpSource {
         };
 
         let stalled = |_| Err(SourceError::transient("the listing timed out after one minute"));
-        let page = tokio::time::timeout(LISTING_PAGE_MAX, read).await.unwrap_or_else(stalled);
+        let page = tokio::time::timeout(LISTING_PAGE_TIMEOUT, read).await.unwrap_or_else(stalled);
         page.map_err(|error| with_url(&url, error))
     }
 }
@@ -242,7 +255,7 @@ fn conditions(request: &FetchRequest) -> SourceResult<HeaderMap> {
 
 /// Returns the target of a redirect, if the response is one. The URL's user name and password are only sent
 /// to the same origin.
-fn redirect(from: &Url, status: StatusCode, headers: &HeaderMap) -> SourceResult<Option<Url>> {
+fn redirect_target(from: &Url, status: StatusCode, headers: &HeaderMap) -> SourceResult<Option<Url>> {
     if !matches!(status.as_u16(), 301 | 302 | 303 | 307 | 308) {
         return Ok(None);
     }
@@ -296,9 +309,9 @@ pub(super) async fn with_body(
     }
 
     let url = url.clone();
-    let mut lead = usize::try_from(lead_bytes).unwrap_or(usize::MAX);
+    let mut bytes_to_skip = usize::try_from(lead_bytes).unwrap_or(usize::MAX);
     let pieces = pieces.try_filter_map(move |mut piece| {
-        lead -= piece.split_to(lead.min(piece.len())).len();
+        bytes_to_skip -= piece.split_to(bytes_to_skip.min(piece.len())).len();
         future::ok((!piece.is_empty()).then_some(piece))
     });
     let body = stream::iter(first.map(Ok)).chain(pieces).map_err(move |error| with_url(&url, error));

@@ -35,14 +35,16 @@ pub fn stand_in(head: &[u8], len: u64) -> Vec<u8> {
     [head, MARK, &len.to_le_bytes()].concat()
 }
 
-fn len_in(bytes: &[u8; STAND_IN_BYTES]) -> Option<u64> {
+fn remote_len(bytes: &[u8; STAND_IN_BYTES]) -> Option<u64> {
     u64_at(bytes, SEGMENT_HEADER_BYTES + MARK.len())
         .filter(|_| bytes.split_at(SEGMENT_HEADER_BYTES).1.starts_with(MARK))
 }
 
 pub(super) fn is_stand_in(map: &Map) -> bool {
     let mut bytes = [0; STAND_IN_BYTES];
-    map.len() == STAND_IN_BYTES as u64 && map.read_exact_at(&mut bytes, 0).is_ok() && len_in(&bytes).is_some()
+    map.len() == STAND_IN_BYTES as u64
+        && map.read_exact_at(&mut bytes, 0).is_ok()
+        && remote_len(&bytes).is_some()
 }
 
 /// Returns the length of a data file, and whether it is absent.
@@ -52,7 +54,7 @@ pub(super) fn measure(disk: &Disk, path: &Path) -> Result<(u64, bool), Error> {
     if len == STAND_IN_BYTES as u64 {
         disk.open_file(path)?.read_exact_at(&mut bytes, 0)?;
     }
-    Ok(len_in(&bytes).map_or((len, false), |len| (len, true)))
+    Ok(remote_len(&bytes).map_or((len, false), |len| (len, true)))
 }
 
 /// Returns the error for a read of an absent file. It is not [`Error::Corrupt`], because readers skip corrupt records.

@@ -1,5 +1,8 @@
 //! The integrity check of format 2, which reads every batch and compares every index with its data file. Also has the
 //! helpers for repairs and backups.
+//!
+//! A *gap* is a range of ids without readable records. A gap is not reported as corruption if its ids were skipped on
+//! purpose, or if a repair has marked it as lost. A *slot* is the entry of one data file in the log's list of files.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -26,37 +29,38 @@ use crate::tail_file::{self, Tail, TailStatus};
 /// Checks a whole log.
 pub(crate) fn audit(disk: &Disk, parameters: &Parameters, audit: &mut Audit<'_>) -> Result<(), Error> {
     let status = TailStatus::read(disk);
-    let found = recover::find_beside_writer(disk, parameters)?;
-    let lowest = found.slots.iter().map(|slot| slot.header.first).min().unwrap_or(found.at.next);
-    let first = found.state.first.max(lowest).max(1);
-    audit.set_bounds(first, found.at.next);
-    let skips = &found.state.skips;
-    let last = TransId::new(skips.end_before(found.at.next).saturating_sub(1));
+    let scanned_log = recover::find_beside_writer(disk, parameters)?;
+    let first_stored_id =
+        scanned_log.slots.iter().map(|slot| slot.header.first).min().unwrap_or(scanned_log.at.next);
+    let first = scanned_log.state.first.max(first_stored_id).max(1);
+    audit.set_bounds(first, scanned_log.at.next);
+    let skips = &scanned_log.state.skips;
+    let last = TransId::new(skips.end_before(scanned_log.at.next).saturating_sub(1));
     audit.findings.ids =
         TransId::new(skips.first_from(first)).zip(last).filter(|(first, last)| first <= last);
-    audit.positions.clone_from(&found.state.positions);
-    audit.timelines.clone_from(&found.state.timelines);
+    audit.positions.clone_from(&scanned_log.state.positions);
+    audit.timelines.clone_from(&scanned_log.state.timelines);
 
     for number in data_files(disk, parameters)? {
         let path = data_path(parameters, number);
         audit.progress.bytes_all = audit.progress.bytes_all.saturating_add(len_of(disk, &path)?.unwrap_or(0));
     }
 
-    for (from, last) in found.state.lost.iter().filter(|(from, last)| *last >= first.max(*from)) {
-        if found.state.is_skipped(*from, *last) {
+    for (from, last) in scanned_log.state.lost.iter().filter(|(from, last)| *last >= first.max(*from)) {
+        if scanned_log.state.is_skipped(*from, *last) {
             continue;
         }
         let at = Corruption::of(Path::new(""), "a repair has discarded them").with_lost_ids(*from, *last);
         audit.note(Severity::Note, FindingKind::KnownGap, at);
     }
-    Files { disk, parameters, found: &found, status, first, audit }.read()
+    FileAudit { disk, parameters, scanned_log: &scanned_log, status, first, audit }.read()
 }
 
 /// The state of a check while it reads the data files.
-struct Files<'a, 'b> {
+struct FileAudit<'a, 'b> {
     disk: &'a Disk,
     parameters: &'a Parameters,
-    found: &'a ScannedLog,
+    scanned_log: &'a ScannedLog,
     /// The status of `tail` before the files were listed.
     status: TailStatus,
     /// Records before this one are trimmed, so their corruption is not reported.
@@ -64,25 +68,26 @@ struct Files<'a, 'b> {
     audit: &'a mut Audit<'b>,
 }
 
-impl Files<'_, '_> {
+impl FileAudit<'_, '_> {
     fn read(&mut self) -> Result<(), Error> {
-        let slots = &self.found.slots;
+        let slots = &self.scanned_log.slots;
         for (index, slot) in slots.iter().enumerate() {
-            let after = slots.get(index.saturating_add(1)..).unwrap_or_default();
-            let later = after.first().map(|slot| slot.header);
+            let later_slots = slots.get(index.saturating_add(1)..).unwrap_or_default();
+            let next_header = later_slots.first().map(|slot| slot.header);
             // Records from here on were rolled back.
-            let end = after.iter().map(|slot| slot.header.first).min().unwrap_or(self.found.at.next);
+            let end =
+                later_slots.iter().map(|slot| slot.header.first).min().unwrap_or(self.scanned_log.at.next);
             if let Some(segment) = slot.get() {
                 // This file was already read to find the end of the log.
-                let gaps = self.found.gaps.iter().filter(|gap| gap.at.path == segment.path);
+                let gaps = self.scanned_log.gaps.iter().filter(|gap| gap.at.path == segment.path);
                 let lost: Vec<Range<u64>> = gaps.map(|gap| gap.first..gap.upto).collect();
-                self.count(segment, later, end, &lost)?;
-            } else if let Some(later) = later.filter(|_| self.needs_reading(slot.header.number)) {
-                self.read_file(&slot.header, later, end)?;
+                self.count(segment, next_header, end, &lost)?;
+            } else if let Some(next_header) = next_header.filter(|_| self.needs_reading(slot.header.number)) {
+                self.read_file(&slot.header, next_header, end)?;
             }
         }
 
-        for gap in &self.found.gaps {
+        for gap in &self.scanned_log.gaps {
             // A missing file was already reported with its records if the file before it was read.
             let is_match = |(first, upto): (u64, u64)| {
                 gap.first < upto && first < gap.upto || (first, upto) == (gap.first, gap.upto)
@@ -90,13 +95,13 @@ impl Files<'_, '_> {
             let mut reported =
                 self.audit.findings.list.iter().filter(|finding| finding.at.path == gap.at.path);
             let is_reported = reported.any(|finding| finding.gap.is_some_and(is_match));
-            if !is_reported && !self.found.state.is_marked_lost(gap.first, gap.upto) {
+            if !is_reported && !self.scanned_log.state.is_marked_lost(gap.first, gap.upto) {
                 self.audit.note_gap(gap.at.clone(), gap.first, gap.upto);
             }
         }
 
-        if let Some(torn) = &self.found.recovery.torn
-            && !self.status.may_be_writing(self.found.at.next)
+        if let Some(torn) = &self.scanned_log.recovery.torn
+            && !self.status.may_be_writing(self.scanned_log.at.next)
         {
             let what = format!(
                 "an unfinished write of {} bytes: it is truncated when the log is opened",
@@ -120,8 +125,13 @@ impl Files<'_, '_> {
         suspects.iter().any(|suspect| paths.contains(&suspect.at.path))
     }
 
-    /// Verifies a full file. `later` is the header of the next file, and records from `end` on were rolled back.
-    fn read_file(&mut self, header: &SegmentHeader, later: SegmentHeader, end: u64) -> Result<(), Error> {
+    /// Verifies a full file. `next_header` is the header of the next file, and records from `end` on were rolled back.
+    fn read_file(
+        &mut self,
+        header: &SegmentHeader,
+        next_header: SegmentHeader,
+        end: u64,
+    ) -> Result<(), Error> {
         let path = data_path(self.parameters, header.number);
         // A writer may have trimmed it since the files were listed.
         let Some(file) = if_exists(self.disk.open_file(&path))? else { return Ok(()) };
@@ -136,43 +146,43 @@ impl Files<'_, '_> {
             return Ok(());
         }
 
-        let lost = segment.scan(later.first_seq, later.first)?;
+        let lost = segment.scan(next_header.first_seq, next_header.first)?;
         for LostRange { position, first, upto } in lost.iter().copied() {
-            let missing = header.number.saturating_add(1);
-            let at = if upto >= later.first && later.number > missing {
+            let next_number = header.number.saturating_add(1);
+            let at = if upto >= next_header.first && next_header.number > next_number {
                 // The file ends with these records, because later files are missing.
-                let path = data_path(self.parameters, missing);
+                let path = data_path(self.parameters, next_number);
                 let what = "the file is missing, or its header is corrupt; its records cannot be read";
                 Corruption::of(&path, what)
             } else {
                 Corruption::at(&path, position, recover::DAMAGED)
             };
-            for ids in self.found.state.missing_records(first..upto, end) {
-                if ids.end > self.first && !self.found.state.is_marked_lost(ids.start, ids.end) {
+            for ids in self.scanned_log.state.missing_records(first..upto, end) {
+                if ids.end > self.first && !self.scanned_log.state.is_marked_lost(ids.start, ids.end) {
                     self.audit.note_gap(at.clone(), ids.start, ids.end);
                 }
             }
         }
 
         let lost: Vec<Range<u64>> = lost.iter().map(|lost| lost.first..lost.upto).collect();
-        self.count(&segment, Some(later), end, &lost)
+        self.count(&segment, Some(next_header), end, &lost)
     }
 
     /// Counts the records of a file before `end`. If the file has no corruption, also compares its index with it.
     fn count(
         &mut self,
         segment: &Segment,
-        later: Option<SegmentHeader>,
+        next_header: Option<SegmentHeader>,
         end: u64,
         lost: &[Range<u64>],
     ) -> Result<(), Error> {
         // If all records of a file are trimmed or rolled back, its index is removed before the file.
-        if lost.is_empty() && later.is_some() && end > self.first {
+        if lost.is_empty() && next_header.is_some() && end > self.first {
             self.compare_index(segment)?;
         }
         let from = segment.header.first.max(self.first);
         let end = segment.next().min(end);
-        let skips = &self.found.state.skips;
+        let skips = &self.scanned_log.state.skips;
         let lost: u64 = lost.iter().map(|lost| skips.count(lost.start.max(from)..lost.end.min(end))).sum();
         self.audit.findings.files += 1;
         self.audit.count_records(skips.count(from..end).saturating_sub(lost), segment.map.len())
@@ -190,8 +200,8 @@ impl Files<'_, '_> {
         let file = if_exists(self.disk.open_file(path))?;
         let stored = file.map(|file| file.read_all(u64::MAX)).transpose()?;
         let expected = index_file::encode(&segment.header, &table);
-        let written = stored.as_deref().unwrap_or_default();
-        if written == expected || expected.starts_with(written) && self.is_index_pending(segment)? {
+        let stored_bytes = stored.as_deref().unwrap_or_default();
+        if stored_bytes == expected || expected.starts_with(stored_bytes) && self.is_index_pending(segment)? {
             return Ok(());
         }
 
@@ -212,7 +222,7 @@ impl Files<'_, '_> {
         if !self.status.is_writing() {
             return Ok(false);
         }
-        for slot in self.found.slots.iter().filter(|slot| slot.header.number > segment.header.number) {
+        for slot in self.scanned_log.slots.iter().filter(|slot| slot.header.number > segment.header.number) {
             if len_of(self.disk, &index_file::index_path(self.parameters, slot.header.number))?.is_some() {
                 return Ok(false);
             }
@@ -223,14 +233,14 @@ impl Files<'_, '_> {
 
 /// Rebuilds the index of a full file from its data, durably.
 pub(crate) fn rebuild_index(disk: &Disk, parameters: &Parameters, path: &Path) -> Result<(), Error> {
-    let found = recover::find(disk, parameters, tail_file::read(disk), Threads::None)?;
-    let headers: Vec<SegmentHeader> = found.slots.iter().map(|slot| slot.header).collect();
+    let scanned_log = recover::find(disk, parameters, tail_file::read(disk), Threads::None)?;
+    let headers: Vec<SegmentHeader> = scanned_log.slots.iter().map(|slot| slot.header).collect();
     let is_match = |pair: &&[SegmentHeader]| {
         pair.first().is_some_and(|header| index_file::index_path(parameters, header.number) == path)
     };
-    let Some([header, later]) = headers.windows(2).find(is_match) else { return Ok(()) };
+    let Some([header, next_header]) = headers.windows(2).find(is_match) else { return Ok(()) };
     let segment = Segment::open(disk, *header, parameters)?;
-    segment.scan(later.first_seq, later.first)?;
+    segment.scan(next_header.first_seq, next_header.first)?;
     let Some(table) = segment.memory_table() else { return Ok(()) };
     if_exists(disk.remove_file(path))?;
     Ok(disk.publish_file(path, &index_file::encode(&segment.header, &table))?)
@@ -238,13 +248,13 @@ pub(crate) fn rebuild_index(disk: &Disk, parameters: &Parameters, path: &Path) -
 
 /// Lists the files for a backup. The last data file is copied only up to its last complete batch.
 pub(crate) fn snapshot(disk: &Disk, parameters: &Parameters) -> Result<Snapshot, Error> {
-    let found = recover::find(disk, parameters, tail_file::read(disk), Threads::None)?;
+    let scanned_log = recover::find(disk, parameters, tail_file::read(disk), Threads::None)?;
     let mut files: Vec<(PathBuf, Option<u64>)> =
-        found.slots.iter().map(|slot| (data_path(parameters, slot.header.number), None)).collect();
+        scanned_log.slots.iter().map(|slot| (data_path(parameters, slot.header.number), None)).collect();
     if let Some((_, len)) = files.last_mut() {
-        *len = Some(found.at.position);
+        *len = Some(scanned_log.at.position);
     }
-    let full = found.slots.split_last().map_or(&[][..], |(_, full)| full);
+    let full = scanned_log.slots.split_last().map_or(&[][..], |(_, full)| full);
     for slot in full {
         let path = index_file::index_path(parameters, slot.header.number);
         if len_of(disk, &path)?.is_some() {
@@ -253,13 +263,13 @@ pub(crate) fn snapshot(disk: &Disk, parameters: &Parameters) -> Result<Snapshot,
     }
 
     let tail = Tail {
-        log_id: found.log_id,
-        next: found.at.next,
-        durable_next: found.at.next,
-        durable_seq: found.at.seq.saturating_sub(1),
-        number: found.slots.last().map_or(0, |slot| slot.header.number),
-        position: found.at.position,
-        first: found.state.first,
+        log_id: scanned_log.log_id,
+        next: scanned_log.at.next,
+        durable_next: scanned_log.at.next,
+        durable_seq: scanned_log.at.seq.saturating_sub(1),
+        number: scanned_log.slots.last().map_or(0, |slot| slot.header.number),
+        position: scanned_log.at.position,
+        first: scanned_log.state.first,
         is_clean: true,
         ..Tail::default()
     };

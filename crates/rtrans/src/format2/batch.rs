@@ -1,4 +1,7 @@
-//! The encoding of a batch in format 2: a header of 48 bytes, the frames of its records, and its controls.
+//! The encoding of a *batch*, the unit in which format 2 writes to a data file: a header of 48 bytes, *frames* (records
+//! with their lengths and checksums), and *controls* (changes to the log's metadata).
+//!
+//! A trimmed data file may be *recycled*: it is renamed and overwritten, and gets a new number as its *generation*.
 //!
 //! A batch is atomic: it is valid only if all of it is. Leftover bytes in a recycled file are never valid, because the
 //! header's checksum depends on the file's generation, and the header contains a digest of the records' checksums.
@@ -120,9 +123,9 @@ impl BatchHeader {
 }
 
 fn header_crc(bytes: &[u8; BATCH_HEADER_BYTES], generation: u64) -> u32 {
-    let (before, rest) = bytes.split_at(4);
-    let after = rest.get(4..).unwrap_or_default();
-    crc32_of(&[&generation.to_le_bytes(), before, after])
+    let (before_crc, rest) = bytes.split_at(4);
+    let after_crc = rest.get(4..).unwrap_or_default();
+    crc32_of(&[&generation.to_le_bytes(), before_crc, after_crc])
 }
 
 /// The values that the writer supplies when it encodes a batch.
@@ -224,15 +227,15 @@ fn verify(header: &BatchHeader, frames: &[u8]) -> Option<(Vec<u32>, Vec<u32>)> {
     let count = usize::try_from(header.next() - header.first).ok()?;
     let mut offsets = Vec::with_capacity(count);
     let mut types = Vec::with_capacity(count);
-    let mut at = 0;
-    let mut sum = 0;
-    while let Some(frame) = FrameHeader::read(frames.get(at..)?) {
-        offsets.push(u32::try_from(at).ok()?);
+    let mut offset = 0;
+    let mut running_digest = 0;
+    while let Some(frame) = FrameHeader::read(frames.get(offset..)?) {
+        offsets.push(u32::try_from(offset).ok()?);
         types.push(frame.type_no);
-        sum = digest(sum, frame.check);
-        at += FRAME_HEADER_BYTES + frame.len as usize;
+        running_digest = digest(running_digest, frame.check);
+        offset += FRAME_HEADER_BYTES + frame.len as usize;
     }
-    (sum == header.digest).then_some((offsets, types))
+    (running_digest == header.digest).then_some((offsets, types))
 }
 
 /// The limit on the bytes that are searched for frames after a corrupt length. The search needs four bytes of memory
@@ -294,11 +297,11 @@ fn find_frames(header: &BatchHeader, frames: &[u8]) -> FoundFrames {
     let mut id = header.first;
     let mut search = None;
     while id < header.next() {
-        if let Some((frame, after)) = frames.get(at..).and_then(|rest| read_frame(rest, id)) {
+        if let Some((frame, following_bytes)) = frames.get(at..).and_then(|rest| read_frame(rest, id)) {
             offsets.push(u32::try_from(at).unwrap_or(HOLE));
             types.push(frame.type_no);
             sum = sum.map(|sum| digest(sum, frame.check));
-            at = frames.len().saturating_sub(after.len());
+            at = frames.len().saturating_sub(following_bytes.len());
             id = id.saturating_add(1);
             continue;
         }
@@ -321,9 +324,9 @@ fn find_frames(header: &BatchHeader, frames: &[u8]) -> FoundFrames {
 
 /// Returns the offset and id of the frame after a corrupt one, if the corrupt frame's length is intact.
 fn next_frame(frames: &[u8], at: usize, id: u64) -> Option<(usize, u64)> {
-    let after = frame_end(frames, at)?;
+    let next_offset = frame_end(frames, at)?;
     let id = id.checked_add(1)?;
-    is_frame(frames, after, id).then_some((after, id))
+    is_frame(frames, next_offset, id).then_some((next_offset, id))
 }
 
 /// Returns the end of the frame at offset `at`, according to its length field.
@@ -344,36 +347,36 @@ struct FrameSearch {
     /// For each offset from `from` on: the number of frames up to the end, or 0 if the lengths do not chain to the end.
     steps: Vec<u32>,
     /// How many more bytes may be verified. This bounds the work on crafted input.
-    left: usize,
+    budget_bytes: usize,
 }
 
 impl FrameSearch {
     fn new(frames: &[u8], from: usize) -> FrameSearch {
         let len = frames.len().saturating_sub(from);
         if len > SEARCH_BYTES_MAX {
-            return FrameSearch { from, steps: Vec::new(), left: 0 };
+            return FrameSearch { from, steps: Vec::new(), budget_bytes: 0 };
         }
         let mut steps = vec![0u32; len];
         for offset in (0..len).rev() {
             let Some(end) = frame_end(frames, from.saturating_add(offset)) else { continue };
-            let rest = steps.get(end.saturating_sub(from)).copied().unwrap_or(0);
-            if let Some(step) = steps.get_mut(offset).filter(|_| rest > 0 || end == frames.len()) {
-                *step = rest.saturating_add(1);
+            let frames_after = steps.get(end.saturating_sub(from)).copied().unwrap_or(0);
+            if let Some(step) = steps.get_mut(offset).filter(|_| frames_after > 0 || end == frames.len()) {
+                *step = frames_after.saturating_add(1);
             }
         }
-        FrameSearch { from, steps, left: len.saturating_mul(4) }
+        FrameSearch { from, steps, budget_bytes: len.saturating_mul(4) }
     }
 
-    /// Returns the offset and id of the next valid record after the record `lost`, which is at offset `at`.
-    fn find(&mut self, header: &BatchHeader, frames: &[u8], at: usize, lost: u64) -> Option<(usize, u64)> {
+    /// Returns the offset and id of the next valid record after the record `lost_id`, which is at offset `at`.
+    fn find(&mut self, header: &BatchHeader, frames: &[u8], at: usize, lost_id: u64) -> Option<(usize, u64)> {
         let start = at.saturating_sub(self.from).saturating_add(1);
         for (offset, steps) in self.steps.iter().enumerate().skip(start).filter(|(_, steps)| **steps > 0) {
             let offset = self.from.saturating_add(offset);
-            let Some(id) = header.next().checked_sub(u64::from(*steps)).filter(|id| *id > lost) else {
+            let Some(id) = header.next().checked_sub(u64::from(*steps)).filter(|id| *id > lost_id) else {
                 continue;
             };
             let len = frame_end(frames, offset).map_or(0, |end| end.saturating_sub(offset));
-            self.left = self.left.checked_sub(len)?;
+            self.budget_bytes = self.budget_bytes.checked_sub(len)?;
             if is_frame(frames, offset, id) {
                 return Some((offset, id));
             }

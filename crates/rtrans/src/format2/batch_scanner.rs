@@ -1,5 +1,9 @@
 //! `BatchScanner`: reads a data file batch by batch, and verifies each batch completely. It can also search for the
 //! next valid batch after an invalid one. `recover` decides whether an invalid batch is a torn write or corruption.
+//!
+//! A *batch* is one atomic write, with a sequence number (`seq`). To *salvage* a corrupt batch is to recover those of
+//! its records that still match their checksums. To speed up recovery, helper threads verify later *parts* of the file
+//! ahead of the scanner.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -121,10 +125,10 @@ pub(crate) struct BatchScanner<'a> {
     pub(crate) at: Cursor,
     /// A buffer that grows to the size of the largest batch. It is filled up to `window_len`.
     window: Vec<u8>,
-    window_at: u64,
+    window_offset: u64,
     window_len: usize,
     /// How much the next read takes, unless a batch needs more.
-    read_next: u64,
+    next_read_bytes: u64,
     /// What other threads have already read.
     ahead: ReadAhead,
 }
@@ -139,9 +143,9 @@ impl Segment {
             block: block.into(),
             at: Cursor { position: first_batch_at(block), seq: header.first_seq, next: header.first },
             window: Vec::new(),
-            window_at: 0,
+            window_offset: 0,
             window_len: 0,
-            read_next: FIRST_BYTES,
+            next_read_bytes: FIRST_BYTES,
             ahead: ReadAhead::default(),
         }
     }
@@ -178,13 +182,13 @@ impl BatchScanner<'_> {
                 later_headers.end.max(at.saturating_add(header.batch_bytes())).min(self.segment.map.len());
             position = at.saturating_add(self.block);
         }
-        later_headers.end = self.end_of_bytes(later_headers.end)?;
+        later_headers.end = self.end_of_nonzero_bytes(later_headers.end)?;
         Ok(later_headers)
     }
 
     /// Returns the offset after the last non-zero byte between the cursor and `end`, or the cursor's offset if there
     /// is none.
-    fn end_of_bytes(&mut self, end: u64) -> Result<u64, Error> {
+    fn end_of_nonzero_bytes(&mut self, end: u64) -> Result<u64, Error> {
         let start = self.at.position;
         let mut end = end;
         while end > start {
@@ -201,7 +205,7 @@ impl BatchScanner<'_> {
     /// Returns true if nothing was ever written where the next batch should be.
     pub(crate) fn is_blank(&mut self) -> Result<bool, Error> {
         let end = self.at.position.saturating_add(BATCH_HEADER_BYTES as u64).min(self.segment.map.len());
-        Ok(self.end_of_bytes(end)? == self.at.position)
+        Ok(self.end_of_nonzero_bytes(end)? == self.at.position)
     }
 
     /// Searches from the cursor on for the first intact batch with sequence number `seq` or higher.
@@ -218,22 +222,24 @@ impl BatchScanner<'_> {
         let is_possible = |header: &BatchHeader| header.first >= next && header.next() <= last_possible;
         let Some(batch) = found.filter(|batch| is_possible(&batch.header)) else { return Ok(None) };
         let is_next = batch.header.seq == seq.saturating_add(1) && seq <= durable_upto;
-        let headerless = if is_next { self.headerless(&batch)? } else { None };
+        let headerless = if is_next { self.salvage_headerless(&batch)? } else { None };
         Ok(Some(headerless.unwrap_or(batch)))
     }
 
+    /// Returns the first batch from the cursor on whose sequence number is at least `seq`, and which is intact or had
+    /// been durable. A corrupt batch up to `durable_upto` is salvaged.
     fn search(&mut self, seq: u64, durable_upto: u64) -> Result<Option<FoundBatch>, Error> {
-        let mut left = self.segment.map.len().saturating_mul(SEARCH_FILES_MAX);
+        let mut budget_bytes = self.segment.map.len().saturating_mul(SEARCH_FILES_MAX);
         let mut position = self.at.position;
-        while let Some((at, header)) = self.next_header(position, seq)? {
-            position = at.saturating_add(self.block);
-            let Some(less) = left.checked_sub(u64::from(header.body_len)) else { continue };
-            left = less;
-            if let Some(batch) = self.read(at)? {
+        while let Some((header_offset, header)) = self.next_header(position, seq)? {
+            position = header_offset.saturating_add(self.block);
+            let Some(budget_left) = budget_bytes.checked_sub(u64::from(header.body_len)) else { continue };
+            budget_bytes = budget_left;
+            if let Some(batch) = self.read(header_offset)? {
                 return Ok(Some(batch));
             }
             if header.seq <= durable_upto {
-                return self.salvage(at, header, Some(header.digest)).map(Some);
+                return self.salvage(header_offset, header, Some(header.digest)).map(Some);
             }
         }
         Ok(None)
@@ -253,7 +259,7 @@ impl BatchScanner<'_> {
 
     /// Salvages the batch before `next`, assuming that only its header is corrupt. Its records are then between the
     /// cursor and `next`.
-    fn headerless(&mut self, next: &FoundBatch) -> Result<Option<FoundBatch>, Error> {
+    fn salvage_headerless(&mut self, next: &FoundBatch) -> Result<Option<FoundBatch>, Error> {
         let Cursor { position, seq, next: first } = self.at;
         let body = next.offset.saturating_sub(position).saturating_sub(BATCH_HEADER_BYTES as u64);
         let count = next.header.first.saturating_sub(first);
@@ -281,12 +287,13 @@ impl BatchScanner<'_> {
     /// Returns the next position at which a header may begin. Every header begins with the same two bytes.
     fn skip(&mut self, position: u64) -> Result<u64, Error> {
         let block = self.block;
-        let left = self.segment.map.len().saturating_sub(position);
-        let window = self.bytes(position, left.min(WINDOW_BYTES))?;
+        let bytes_left = self.segment.map.len().saturating_sub(position);
+        let window = self.bytes(position, bytes_left.min(WINDOW_BYTES))?;
         let stride = usize::try_from(block).unwrap_or(usize::MAX);
         // This must be fast: recovery after a crash searches the whole unused rest of the last file.
-        let found = memmem::find_iter(window, &batch::MAGIC).find(|at| *at > 0 && at.is_multiple_of(stride));
-        let blocks = found.unwrap_or(window.len()) / stride.max(1);
+        let magic_offset =
+            memmem::find_iter(window, &batch::MAGIC).find(|at| *at > 0 && at.is_multiple_of(stride));
+        let blocks = magic_offset.unwrap_or(window.len()) / stride.max(1);
         Ok(position.saturating_add(block.saturating_mul(blocks.max(1) as u64)))
     }
 
@@ -314,28 +321,28 @@ impl BatchScanner<'_> {
     fn read(&mut self, position: u64) -> Result<Option<FoundBatch>, Error> {
         let generation = self.segment.header.generation;
         let Some((header, body)) = self.batch_at(position)? else { return Ok(None) };
-        let whole = batch::open(&header, body, generation, RAW_BYTES_MAX);
-        let Some(Body { offsets, types, controls, .. }) = whole else { return Ok(None) };
+        let intact_body = batch::open(&header, body, generation, RAW_BYTES_MAX);
+        let Some(Body { offsets, types, controls, .. }) = intact_body else { return Ok(None) };
         Ok(Some(FoundBatch { offset: position, header, offsets, types, controls }))
     }
 
     /// Returns bytes of the file. Following bytes are read with them and kept for the next call.
     fn bytes(&mut self, position: u64, len: u64) -> Result<&[u8], Error> {
-        let window_end = self.window_at.saturating_add(self.window_len as u64);
-        if position < self.window_at || position.saturating_add(len) > window_end {
-            let wanted = len.max(self.read_next).min(self.segment.map.len().saturating_sub(position));
-            self.read_next = self.read_next.saturating_mul(2).min(WINDOW_BYTES);
-            let wanted = usize::try_from(wanted).unwrap_or(0);
-            if self.window.len() < wanted {
-                self.window.resize(wanted, 0);
+        let window_end = self.window_offset.saturating_add(self.window_len as u64);
+        if position < self.window_offset || position.saturating_add(len) > window_end {
+            let read_len = len.max(self.next_read_bytes).min(self.segment.map.len().saturating_sub(position));
+            self.next_read_bytes = self.next_read_bytes.saturating_mul(2).min(WINDOW_BYTES);
+            let read_len = usize::try_from(read_len).unwrap_or(0);
+            if self.window.len() < read_len {
+                self.window.resize(read_len, 0);
             }
             // If the read fails partway, the buffer is invalid.
             self.window_len = 0;
-            self.segment.map.read_exact_at(self.window.get_mut(..wanted).unwrap_or_default(), position)?;
-            self.window_at = position;
-            self.window_len = wanted;
+            self.segment.map.read_exact_at(self.window.get_mut(..read_len).unwrap_or_default(), position)?;
+            self.window_offset = position;
+            self.window_len = read_len;
         }
-        let start = usize::try_from(position.saturating_sub(self.window_at)).unwrap_or(usize::MAX);
+        let start = usize::try_from(position.saturating_sub(self.window_offset)).unwrap_or(usize::MAX);
         let end = start.saturating_add(usize::try_from(len).unwrap_or(usize::MAX));
         Ok(self.window.get(..self.window_len).and_then(|filled| filled.get(start..end)).unwrap_or_default())
     }
@@ -394,8 +401,10 @@ pub(crate) fn scan_in_parallel<T>(
         for part in 1..parts {
             let from = start.saturating_add(part_bytes.saturating_mul(part));
             let (sender, receiver) = sync_channel(1);
-            let help = move || drop(sender.send(read_part(segment, from..from.saturating_add(part_bytes))));
-            if thread::Builder::new().name("rtrans-start".to_owned()).spawn_scoped(scope, help).is_ok() {
+            let verify_part =
+                move || drop(sender.send(read_part(segment, from..from.saturating_add(part_bytes))));
+            if thread::Builder::new().name("rtrans-start".to_owned()).spawn_scoped(scope, verify_part).is_ok()
+            {
                 main_scanner.ahead.parts.push_back((from, receiver));
             }
         }

@@ -1,7 +1,10 @@
 //! The index file `index.N` of format 2: the offset, type and timestamp of each record in the full data file `data.N`.
 //!
 //! The index is derived data, and can be rebuilt. It has checksums, and each record that it points to is verified
-//! separately. A record's *ordinal* is its index within the file, counted from 0.
+//! separately. A record's *ordinal* is its index within the file, counted from 0. A *hole* is a range of lost records.
+//!
+//! After the header come the record offsets, an entry for each batch, the dictionary of the types that occur, and a
+//! *code* for each record: the position of its type in that dictionary. Flags say which of these parts are omitted.
 
 use std::io;
 use std::ops::Range;
@@ -92,7 +95,7 @@ pub(crate) struct IndexFile {
 }
 
 /// Encodes the index of a full data file.
-pub(crate) fn encode(file: &SegmentHeader, table: &MemoryTable) -> Vec<u8> {
+pub(crate) fn encode(data_header: &SegmentHeader, table: &MemoryTable) -> Vec<u8> {
     let mut flags = if table.is_batched { IS_BATCHED } else { 0 };
     let mut body = encode_narrow(table).unwrap_or_else(|| {
         flags |= IS_WIDE;
@@ -104,7 +107,7 @@ pub(crate) fn encode(file: &SegmentHeader, table: &MemoryTable) -> Vec<u8> {
         body.extend_from_slice(&entry);
     }
 
-    let types = distinct(&table.types).unwrap_or_else(|| {
+    let types = distinct_types(&table.types).unwrap_or_else(|| {
         flags |= HAS_MANY_TYPES;
         Vec::new()
     });
@@ -123,9 +126,9 @@ pub(crate) fn encode(file: &SegmentHeader, table: &MemoryTable) -> Vec<u8> {
         version: VERSION,
         flags,
         types: count(types.len()),
-        number: file.number,
-        generation: file.generation,
-        first: file.first,
+        number: data_header.number,
+        generation: data_header.generation,
+        first: data_header.first,
         count: table.count(),
         batches: count(table.batches.len()),
         time_min,
@@ -140,7 +143,7 @@ pub(crate) fn encode(file: &SegmentHeader, table: &MemoryTable) -> Vec<u8> {
 }
 
 /// Returns the sorted distinct types, or `None` if they do not fit into the dictionary.
-fn distinct(types: &[u32]) -> Option<Vec<u32>> {
+fn distinct_types(types: &[u32]) -> Option<Vec<u32>> {
     let mut distinct: Vec<u32> = Vec::new();
     for type_no in types {
         // Usually there are few types, in long runs.
@@ -179,7 +182,7 @@ fn encode_narrow(table: &MemoryTable) -> Option<Vec<u8>> {
 impl IndexFile {
     /// Opens the index of a data file. Returns `None` if the index is missing, is corrupt, or belongs to another
     /// file, and so must be rebuilt.
-    pub(crate) fn open(disk: &Disk, path: &Path, file: &SegmentHeader) -> Option<IndexFile> {
+    pub(crate) fn open(disk: &Disk, path: &Path, data_header: &SegmentHeader) -> Option<IndexFile> {
         let index = disk.open_file(path).ok()?;
         let len = index.len().ok()?;
         let mut bytes = [0; HEADER_BYTES];
@@ -188,17 +191,17 @@ impl IndexFile {
             return None;
         }
         let header = IndexHeader::read_from(&bytes).filter(|header| header.version == VERSION)?;
-        let is_ours = (header.number, header.generation, header.first)
-            == (file.number, file.generation, file.first)
+        let matches_data_file = (header.number, header.generation, header.first)
+            == (data_header.number, data_header.generation, data_header.first)
             && len == HEADER_BYTES as u64 + u64::from(header.body_len)
             && u64::from(header.body_len) == header.body_bytes();
-        if !is_ours || header.types as usize > TYPES_MAX {
+        if !matches_data_file || header.types as usize > TYPES_MAX {
             return None;
         }
 
         let map = index.map(len).ok()?;
         let mut types = vec![0; header.types as usize * 4];
-        map.read_exact_at(&mut types, header.types_at()).ok()?;
+        map.read_exact_at(&mut types, header.types_offset()).ok()?;
         let types = types.chunks_exact(4).filter_map(|bytes| u32_at(bytes, 0)).collect();
         let mut index = IndexFile { header, map, types, has_holes: false };
         // The index was not synced when it was written, so all of it is verified here. The times and types
@@ -249,7 +252,7 @@ impl IndexFile {
             return Ok(None);
         }
         let mut bytes = [0; BATCH_ENTRY_BYTES];
-        self.map.read_exact_at(&mut bytes, self.header.batch_at(number))?;
+        self.map.read_exact_at(&mut bytes, self.header.batch_entry_offset(number))?;
         Ok(BatchEntry::read_from(&bytes))
     }
 
@@ -273,7 +276,7 @@ impl IndexFile {
         // after it.
         while high - low > 1 {
             let middle = low + (high - low) / 2;
-            let first = self.u32_at(self.header.batch_at(middle) + 4)?;
+            let first = self.u32_at(self.header.batch_entry_offset(middle) + 4)?;
             if first <= ordinal {
                 low = middle;
             } else {
@@ -284,9 +287,9 @@ impl IndexFile {
     }
 
     /// See [`OffsetTable::find`](super::table::OffsetTable::find).
-    pub(crate) fn find(&self, types: &[u32], ids: Range<u32>, count_max: usize) -> io::Result<Vec<u32>> {
+    pub(crate) fn find(&self, types: &[u32], ordinals: Range<u32>, count_max: usize) -> io::Result<Vec<u32>> {
         if self.header.flags & HAS_MANY_TYPES != 0 {
-            return Ok(ids.take(count_max).collect());
+            return Ok(ordinals.take(count_max).collect());
         }
         let codes: Vec<u8> = types
             .iter()
@@ -297,30 +300,32 @@ impl IndexFile {
             return Ok(Vec::new());
         }
         if self.header.flags & HAS_CODES == 0 {
-            return Ok(ids.take(count_max).collect());
+            return Ok(ordinals.take(count_max).collect());
         }
 
-        let column = self.header.types_at() + u64::from(self.header.types) * 4;
+        let column = self.header.types_offset() + u64::from(self.header.types) * 4;
         let mut window = [0; WINDOW_BYTES];
-        let mut found = Vec::with_capacity(count_max);
-        let Range { start: mut from, end } = ids;
-        while from < end && found.len() < count_max {
+        let mut matching_ordinals = Vec::with_capacity(count_max);
+        let Range { start: mut from, end } = ordinals;
+        while from < end && matching_ordinals.len() < count_max {
             let len = WINDOW_BYTES.min((end - from) as usize);
             let window = window.get_mut(..len).unwrap_or_default();
             self.map.read_exact_at(window, column + u64::from(from))?;
-            let left = count_max - found.len();
+            let count_left = count_max - matching_ordinals.len();
             let ordinal = |index: usize| from.saturating_add(u32::try_from(index).unwrap_or(u32::MAX));
             match codes.as_slice() {
-                [one] => found.extend(memchr_iter(*one, window).take(left).map(ordinal)),
-                [one, two] => found.extend(memchr2_iter(*one, *two, window).take(left).map(ordinal)),
+                [one] => matching_ordinals.extend(memchr_iter(*one, window).take(count_left).map(ordinal)),
+                [one, two] => {
+                    matching_ordinals.extend(memchr2_iter(*one, *two, window).take(count_left).map(ordinal))
+                }
                 _ => {
                     let matches = (0..).zip(window.iter()).filter(|(_, code)| codes.contains(code));
-                    found.extend(matches.take(left).map(|(index, _)| ordinal(index)));
+                    matching_ordinals.extend(matches.take(count_left).map(|(index, _)| ordinal(index)));
                 }
             }
             from = ordinal(len);
         }
-        Ok(found)
+        Ok(matching_ordinals)
     }
 
     fn u32_at(&self, offset: u64) -> io::Result<u32> {
@@ -342,7 +347,7 @@ impl IndexHeader {
     }
 
     /// Returns where the entry of a batch begins.
-    fn batch_at(&self, number: u32) -> u64 {
+    fn batch_entry_offset(&self, number: u32) -> u64 {
         HEADER_BYTES as u64 + self.offsets_bytes() + u64::from(number) * BATCH_ENTRY_BYTES as u64
     }
 
@@ -354,13 +359,13 @@ impl IndexHeader {
         entries.any(|entry| entry.offset == HOLE)
     }
 
-    fn types_at(&self) -> u64 {
-        self.batch_at(self.batches)
+    fn types_offset(&self) -> u64 {
+        self.batch_entry_offset(self.batches)
     }
 
     fn body_bytes(&self) -> u64 {
         let codes = if self.flags & HAS_CODES == 0 { 0 } else { u64::from(self.count) };
-        self.types_at() - HEADER_BYTES as u64 + u64::from(self.types) * 4 + codes
+        self.types_offset() - HEADER_BYTES as u64 + u64::from(self.types) * 4 + codes
     }
 }
 

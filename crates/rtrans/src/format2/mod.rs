@@ -1,5 +1,9 @@
-//! Format 2: the data files are the only source of truth, a commit needs one sync, and indexes can be
-//! rebuilt. See `docs/formats/log-2.md`.
+//! Format 2, the default layout of a log on disk. Its data files (*segments*) are the only source of truth: a commit
+//! needs one fsync, and indexes can be rebuilt. See `docs/formats/log-2.md`.
+//!
+//! A data file is a header and a sequence of *batches*, each written atomically. A batch has *frames* (records with
+//! their lengths and checksums) and *controls* (changes to the log's metadata, such as a consumer's position).
+//! `writer` appends batches, `segments` reads them, and `recover` finds the end of the log after a crash.
 
 pub(crate) mod absent;
 mod audit;

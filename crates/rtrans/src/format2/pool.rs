@@ -1,5 +1,9 @@
 //! `SegmentPool`: preallocates data files, and deletes or recycles trimmed ones, as Postgres does with WAL segments.
-//! Background jobs do this work. If no file is ready, the writer creates one itself.
+//! Background jobs do this work, and also write the indexes of full files. If no file is ready, the writer creates one
+//! itself.
+//!
+//! The *spare* is the file that was prepared to be written next. A *retired* file has only trimmed records, and is kept
+//! to be recycled: renamed and overwritten.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,7 +24,7 @@ use crate::watched_file::{CheckLevel, WatchedFile};
 pub(super) const FIRST_BYTES: u64 = 256 << 10;
 
 /// The length of a zero-filled file that the writer creates itself. It is short, because an append waits for the zeros.
-const SHORT_BYTES: u64 = 1 << 20;
+const INLINE_ZERO_BYTES: u64 = 1 << 20;
 
 /// How many trimmed files are kept for recycling. Further ones are deleted.
 const RETIRED_MAX: usize = 2;
@@ -59,7 +63,7 @@ struct PoolState {
     /// The writer is waiting for this file, so the rest of it is not filled with zeros.
     is_urgent: bool,
     /// Files with lower numbers were already handed out.
-    taken: u64,
+    first_unclaimed: u64,
     /// A directory was created, and its name is not durable yet.
     has_unsynced_dir: bool,
     /// The numbers of trimmed files that are kept for recycling.
@@ -81,8 +85,8 @@ impl SegmentPool {
         }
     }
 
-    /// Returns the prepared file with this number, or creates one: a short one that is filled with zeros, or
-    /// one of the planned length. In any case it has at least `len` bytes.
+    /// Returns the data file with this number for the writer, with at least `len` bytes. If no prepared file fits,
+    /// creates one of the `planned` length, or a shorter one if it must be filled with zeros (`is_zeroed`).
     pub(crate) fn take(&self, number: u64, len: u64, planned: u64, is_zeroed: bool) -> Result<File, Error> {
         // Another program may have truncated, replaced or removed the prepared file. It has no records yet, so a new
         // one can be used instead.
@@ -95,21 +99,21 @@ impl SegmentPool {
             return Ok(spare.file()?.clone());
         }
 
-        let wanted = if is_zeroed { planned.min(SHORT_BYTES) } else { planned };
-        let created = self.create(number, len.max(wanted), is_zeroed && len <= wanted);
+        let preferred_len = if is_zeroed { planned.min(INLINE_ZERO_BYTES) } else { planned };
+        let created = self.create(number, len.max(preferred_len), is_zeroed && len <= preferred_len);
         if !matches!(created, Err(Error::DiskFull(_))) {
             return created;
         }
 
         if len <= self.parameters.max_size_data_file
-            && let Some(old) = self.with_state(|state| state.retired.pop())
+            && let Some(retired_number) = self.with_state(|state| state.retired.pop())
         {
             // On a full disk, the space that a trim has freed may be in a file that is kept for recycling.
-            return self.reuse(old, number);
+            return self.reuse(retired_number, number);
         }
         // A trim may have freed only the short files with which the log began.
-        let least = len.max(FIRST_BYTES);
-        if least < wanted { self.create(number, least, false) } else { created }
+        let min_len = len.max(FIRST_BYTES);
+        if min_len < preferred_len { self.create(number, min_len, false) } else { created }
     }
 
     /// Reserves a file number for the writer, and returns the file that was prepared for it, if any.
@@ -123,7 +127,7 @@ impl SegmentPool {
             return Err(Error::Io(Arc::clone(failure)));
         }
         // The file now belongs to the writer. A late `Prepare` job must not replace it.
-        state.taken = state.taken.max(number.saturating_add(1));
+        state.first_unclaimed = state.first_unclaimed.max(number.saturating_add(1));
         Ok(state.spare.take_if(|(spare, _)| *spare == number).map(|(_, spare)| spare))
     }
 
@@ -155,26 +159,27 @@ impl SegmentPool {
         });
     }
 
-    /// Removes all data files before this one durably, the oldest first.
-    pub(crate) fn remove_before(&self, kept: u64) -> Result<(), Error> {
+    /// Durably removes all data files before the file `first_kept`, the oldest first.
+    pub(crate) fn remove_before(&self, first_kept: u64) -> Result<(), Error> {
         self.with_state(|state| state.retired.clear());
         let per_dir = u64::from(self.parameters.index_file_num_per_dir);
         let dirs: Vec<u64> = numbered(&self.disk, Path::new(""), Kind::Dir, "")?;
-        for dir in dirs.into_iter().filter(|dir| *dir <= kept / per_dir) {
+        for dir in dirs.into_iter().filter(|dir| *dir <= first_kept / per_dir) {
             let path = PathBuf::from(dir.to_string());
             let files: Vec<u64> = numbered(&self.disk, &path, Kind::File, "data.")?;
             let numbers = files.into_iter().map(|file| file.saturating_add(dir * per_dir));
-            self.discard(&numbers.filter(|number| *number < kept).collect::<Vec<_>>())?;
+            self.discard(&numbers.filter(|number| *number < first_kept).collect::<Vec<_>>())?;
             self.sync_dir(&path)?;
         }
         Ok(())
     }
 
-    /// Removes the empty directories before that of file `kept`.
-    pub(crate) fn remove_dirs_before(&self, kept: u64) -> Result<(), Error> {
+    /// Removes the empty directories before that of file `first_kept`.
+    pub(crate) fn remove_dirs_before(&self, first_kept: u64) -> Result<(), Error> {
         let dirs: Vec<u64> = numbered(&self.disk, Path::new(""), Kind::Dir, "")?;
-        for dir in
-            dirs.into_iter().filter(|dir| *dir < kept / u64::from(self.parameters.index_file_num_per_dir))
+        for dir in dirs
+            .into_iter()
+            .filter(|dir| *dir < first_kept / u64::from(self.parameters.index_file_num_per_dir))
         {
             // A directory with other files stays.
             drop(self.disk.remove_dir(Path::new(&dir.to_string())));
@@ -263,8 +268,8 @@ impl SegmentPool {
 
     fn prepare(&self, number: u64, len: u64, is_zeroed: bool) -> Result<(), Error> {
         let retired = self.with_state(|state| {
-            let is_there = state.spare.as_ref().is_some_and(|(spare, _)| *spare == number);
-            if is_there || state.preparing.is_some() || number < state.taken {
+            let is_prepared = state.spare.as_ref().is_some_and(|(spare, _)| *spare == number);
+            if is_prepared || state.preparing.is_some() || number < state.first_unclaimed {
                 return None;
             }
             state.preparing = Some(number);
@@ -273,25 +278,25 @@ impl SegmentPool {
         });
         let Some(retired) = retired else { return Ok(()) };
 
-        let reused = retired.and_then(|old| self.reuse(old, number).ok());
+        let reused = retired.and_then(|retired_number| self.reuse(retired_number, number).ok());
         let created = reused.map_or_else(|| self.create(number, len, is_zeroed), Ok);
         let created = created.and_then(|file| WatchedFile::new(&data_path(&self.parameters, number), file));
-        let done = created.as_ref().map(drop).map_err(Error::clone);
+        let result = created.as_ref().map(drop).map_err(Error::clone);
         self.with_state(|state| {
             state.preparing = None;
             state.spare = created.ok().map(|spare| (number, spare));
         });
         self.prepared.notify_all();
-        done
+        result
     }
 
     /// Writes zeros up to a length, so that later syncs change no metadata. It stops early if the writer is
     /// waiting for the file.
-    fn zero(&self, file: &File, number: u64, upto: u64) -> Result<(), Error> {
+    fn fill_with_zeros(&self, file: &File, number: u64, end: u64) -> Result<(), Error> {
         let zeros = vec![0; WRITE_BYTES];
         let mut offset = 0;
-        while offset < upto && !self.with_state(|state| state.is_urgent && state.preparing == Some(number)) {
-            let len = upto.saturating_sub(offset).min(WRITE_BYTES as u64);
+        while offset < end && !self.with_state(|state| state.is_urgent && state.preparing == Some(number)) {
+            let len = end.saturating_sub(offset).min(WRITE_BYTES as u64);
             let len = usize::try_from(len).unwrap_or(WRITE_BYTES);
             file.write_all_at(zeros.get(..len).unwrap_or_default(), offset)?;
             offset += len as u64;
@@ -301,8 +306,8 @@ impl SegmentPool {
 
     /// Recycles a trimmed file by renaming it. Its header still has the old number, so the file is not part of the
     /// log until it is written. Its old batches do not match the new generation.
-    fn reuse(&self, old: u64, number: u64) -> Result<File, Error> {
-        let from = data_path(&self.parameters, old);
+    fn reuse(&self, retired_number: u64, number: u64) -> Result<File, Error> {
+        let from = data_path(&self.parameters, retired_number);
         let to = data_path(&self.parameters, number);
         if self.disk.open_file(&from)?.has_other_names()? {
             // A hard-linked copy of the log shares the file, and must not change.
@@ -326,9 +331,9 @@ impl SegmentPool {
         let path = data_path(&self.parameters, number);
         // A file with a non-default length is rounded up to whole blocks, because direct I/O needs them. See
         // `rewrite_at`.
-        let usual = self.parameters.max_size_data_file;
-        let whole = len.next_multiple_of(File::BLOCK_BYTES as u64);
-        let len = if len > usual { whole } else { whole.min(usual) };
+        let default_len = self.parameters.max_size_data_file;
+        let aligned_len = len.next_multiple_of(File::BLOCK_BYTES as u64);
+        let len = if len > default_len { aligned_len } else { aligned_len.min(default_len) };
 
         self.ensure_dir(&path)?;
         if_exists(self.disk.remove_file(&path))?;
@@ -341,7 +346,7 @@ impl SegmentPool {
         }
         self.sync_dir(path.parent().unwrap_or(Path::new("")))?;
         if is_zeroed {
-            self.zero(&file, number, len)?;
+            self.fill_with_zeros(&file, number, len)?;
         }
         Ok(file)
     }

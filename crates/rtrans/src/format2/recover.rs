@@ -5,6 +5,9 @@
 //! as durable: the header of a later batch, the header of a later file, or the file `tail`. If `r > D`, neither
 //! `r` nor anything after it was ever acknowledged as durable. It is a torn write, and the log ends before
 //! it. If `r <= D`, it is corruption.
+//!
+//! The file `tail` is where the writer notes how far the log is durable. A *gap* is a range of records lost to
+//! corruption, and a *skip* is a range of ids that never had records.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -93,7 +96,7 @@ struct LogScan<'a> {
     files: &'a [(u64, HeaderState)],
     /// The highest batch that anything on disk reports as durable.
     durable_upto: u64,
-    found: ScannedLog,
+    scanned_log: ScannedLog,
 }
 
 /// Scans a log. `tail` is the content of the file `tail`, and is ignored if it belongs to another log.
@@ -119,25 +122,26 @@ pub(crate) fn find(
         .max()
         .unwrap_or(0);
     let durable = tail.map(|tail| (tail.number, tail.position));
-    let found = ScannedLog { log_id, at: Cursor::START, durable, ..ScannedLog::default() };
+    let scanned_log = ScannedLog { log_id, at: Cursor::START, durable, ..ScannedLog::default() };
 
-    let mut log_scan = LogScan { disk, parameters, tail, threads, files, durable_upto, found };
+    let mut log_scan = LogScan { disk, parameters, tail, threads, files, durable_upto, scanned_log };
     log_scan.read(&headers)?;
     log_scan.discard_orphaned_files();
     log_scan.skip_lost_ids();
     log_scan.recognize_skips()?;
     log_scan.note_gaps()?;
-    log_scan.sort_later_files();
+    log_scan.classify_later_files();
 
-    let mut found = log_scan.found;
-    found.limit_gaps(u64::MAX);
+    let mut scanned_log = log_scan.scanned_log;
+    scanned_log.limit_gaps(u64::MAX);
     // Trimmed files are deleted in any order, and some are kept for recycling, so missing records before `first` are
     // not corruption.
-    let first = found.state.first;
-    found.gaps.retain(|gap| gap.at.ids.is_none_or(|(_, last)| last.get() >= first));
-    let unknown = found.gaps.iter().filter(|gap| !found.state.is_marked_lost(gap.first, gap.upto));
-    found.recovery.damaged = unknown.map(|gap| gap.at.clone()).collect();
-    Ok(found)
+    let first = scanned_log.state.first;
+    scanned_log.gaps.retain(|gap| gap.at.ids.is_none_or(|(_, last)| last.get() >= first));
+    let unmarked_gaps =
+        scanned_log.gaps.iter().filter(|gap| !scanned_log.state.is_marked_lost(gap.first, gap.upto));
+    scanned_log.recovery.damaged = unmarked_gaps.map(|gap| gap.at.clone()).collect();
+    Ok(scanned_log)
 }
 
 /// Like [`find`], but lists the files again if one has vanished: a writer replaces a prepared file that is too short for
@@ -147,7 +151,7 @@ pub(crate) fn find_beside_writer(disk: &Disk, parameters: &Parameters) -> Result
     for _ in 0..RETRIES_MAX {
         match scan() {
             Err(Error::Io(error)) if error.kind() == std::io::ErrorKind::NotFound => {}
-            found => return found,
+            result => return result,
         }
     }
     scan()
@@ -168,35 +172,35 @@ impl LogScan<'_> {
     /// Scans the last files, going back as far as the log may end. Earlier files are accepted without reading them.
     fn read(&mut self, headers: &[SegmentHeader]) -> Result<(), Error> {
         // Finds the last file with a batch. If a file has none, its first write was never completed.
-        let mut last = headers.len();
-        while let Some(header) = last.checked_sub(1).and_then(|index| headers.get(index)) {
+        let mut file_count = headers.len();
+        while let Some(header) = file_count.checked_sub(1).and_then(|index| headers.get(index)) {
             if self.has_batch(header)? {
                 break;
             }
-            last = last.saturating_sub(1);
+            file_count = file_count.saturating_sub(1);
         }
 
-        let headers = headers.get(..last).unwrap_or_default();
+        let headers = headers.get(..file_count).unwrap_or_default();
         // The scan starts at the last file that meets two conditions. All data before it is known to have been
         // durable, or else the log may end in an earlier file. And its first batch, which has the snapshot of the
         // log's state, is intact.
-        let is_whole = |header: &SegmentHeader| {
+        let has_intact_snapshot = |header: &SegmentHeader| {
             self.open(header).is_ok_and(|segment| matches!(segment.scanner().next_batch(), Ok(Some(_))))
         };
-        let is_enough = |header: &SegmentHeader| self.is_durable_before(header) && is_whole(header);
-        let mut start = last.saturating_sub(1);
+        let can_start_scan = |header: &SegmentHeader| self.is_durable_before(header) && is_whole(header);
+        let mut start = file_count.saturating_sub(1);
         while start > 0 && headers.get(start).is_some_and(|header| !is_enough(header)) {
             start = start.saturating_sub(1);
         }
 
         let (earlier, scanned) = headers.split_at_checked(start).unwrap_or_default();
-        self.found.slots.extend(earlier.iter().map(|header| Slot::closed(*header)));
+        self.scanned_log.slots.extend(earlier.iter().map(|header| Slot::closed(*header)));
         for (index, header) in scanned.iter().enumerate() {
             // A file begins where the previous one ended, except for records that were rolled back or are
             // lost.
-            self.found.limit_gaps(header.first);
+            self.scanned_log.limit_gaps(header.first);
             self.scan_file(header, scanned.get(index.saturating_add(1)..).unwrap_or_default())?;
-            if self.found.recovery.torn.is_some() {
+            if self.scanned_log.recovery.torn.is_some() {
                 break;
             }
         }
@@ -215,22 +219,24 @@ impl LogScan<'_> {
     /// Discards all files if the first one's predecessor is missing, was not trimmed, and is not known to have been
     /// durable. That predecessor never reached the disk, so nothing after it was acknowledged as durable.
     fn discard_orphaned_files(&mut self) {
-        let Some(header) = self.found.slots.first().map(|slot| slot.header) else { return };
-        let Some(before) = header.number.checked_sub(1) else { return };
-        let before = self.files.iter().find(|(number, _)| *number == before).map(|(_, kind)| kind);
-        let is_trimmed = header.first <= self.found.state.first.max(1);
-        if self.is_durable_before(&header) || is_trimmed || !matches!(before, None | Some(HeaderState::Blank))
+        let Some(header) = self.scanned_log.slots.first().map(|slot| slot.header) else { return };
+        let Some(predecessor) = header.number.checked_sub(1) else { return };
+        let predecessor = self.files.iter().find(|(number, _)| *number == predecessor).map(|(_, kind)| kind);
+        let is_trimmed = header.first <= self.scanned_log.state.first.max(1);
+        if self.is_durable_before(&header)
+            || is_trimmed
+            || !matches!(predecessor, None | Some(HeaderState::Blank))
         {
             return;
         }
         let path = data_path(self.parameters, header.number);
-        let bytes = self.found.at.position;
-        self.found.slots.clear();
-        self.found.gaps.clear();
-        self.found.stale.clear();
-        self.found.state = LogState::default();
-        self.found.at = Cursor::START;
-        self.found.recovery.torn = Some(Torn { path, offset: 0, bytes });
+        let bytes = self.scanned_log.at.position;
+        self.scanned_log.slots.clear();
+        self.scanned_log.gaps.clear();
+        self.scanned_log.stale.clear();
+        self.scanned_log.state = LogState::default();
+        self.scanned_log.at = Cursor::START;
+        self.scanned_log.recovery.torn = Some(Torn { path, offset: 0, bytes });
     }
 
     fn has_batch(&self, header: &SegmentHeader) -> Result<bool, Error> {
@@ -244,16 +250,16 @@ impl LogScan<'_> {
         Ok(header.first_seq <= self.durable_upto.max(scanner.later_headers()?.durable_upto))
     }
 
-    /// Reads one file to its end, or to a torn write. `later` are the files after it.
-    fn scan_file(&mut self, header: &SegmentHeader, later: &[SegmentHeader]) -> Result<(), Error> {
+    /// Reads one file to its end, or to a torn write. `later_files` are the files after it.
+    fn scan_file(&mut self, header: &SegmentHeader, later_files: &[SegmentHeader]) -> Result<(), Error> {
         let segment = self.open(header)?;
-        let upto = written_upto(self.tail, header.number, segment.map.len(), later.is_empty());
+        let upto = written_upto(self.tail, header.number, segment.map.len(), later_files.is_empty());
         let parts = match self.threads {
             Threads::Own => parts_of(upto, cores),
             Threads::None => 1,
         };
-        scan_in_parallel(&segment, upto, parts, |scanner| self.scan_batches(&segment, scanner, later))?;
-        self.found.slots.push(Slot::opened(Arc::new(segment)));
+        scan_in_parallel(&segment, upto, parts, |scanner| self.scan_batches(&segment, scanner, later_files))?;
+        self.scanned_log.slots.push(Slot::opened(Arc::new(segment)));
         Ok(())
     }
 
@@ -261,9 +267,9 @@ impl LogScan<'_> {
         &mut self,
         segment: &Segment,
         mut scanner: BatchScanner<'_>,
-        later: &[SegmentHeader],
+        later_files: &[SegmentHeader],
     ) -> Result<(), Error> {
-        let is_last = later.is_empty();
+        let is_last = later_files.is_empty();
         let mut is_searched = false;
         loop {
             let expected = scanner.at;
@@ -274,7 +280,7 @@ impl LogScan<'_> {
 
             // The next file's header says how many batches this file has. Any later bytes are left from before it was
             // recycled.
-            if later.first().is_some_and(|later| expected.seq >= later.first_seq)
+            if later_files.first().is_some_and(|next_file| expected.seq >= next_file.first_seq)
                 || is_last && self.is_clean_end(&segment.header, expected)
             {
                 break;
@@ -283,14 +289,14 @@ impl LogScan<'_> {
             // after those.
             if !is_searched || expected.seq > self.durable_upto {
                 is_searched = true;
-                let later_headers = self.search_later_headers(&mut scanner, later)?;
+                let later_headers = self.search_later_headers(&mut scanner, later_files)?;
                 if expected.seq > self.durable_upto {
                     if !is_last || !later_headers.headers.is_empty() {
                         let path = segment.path.clone();
                         let offset = expected.position;
                         let bytes = later_headers.end.saturating_sub(offset);
-                        self.found.recovery.torn = Some(Torn { path, offset, bytes });
-                        self.found.stale = later_headers.headers;
+                        self.scanned_log.recovery.torn = Some(Torn { path, offset, bytes });
+                        self.scanned_log.stale = later_headers.headers;
                     }
                     break;
                 }
@@ -299,7 +305,7 @@ impl LogScan<'_> {
             let Some(batch) = scanner.next_salvaged(self.durable_upto)? else {
                 // The corruption reaches the end of the file.
                 let what = if is_last && scanner.is_blank()? { CUT_SHORT } else { DAMAGED };
-                scanner.at = self.end_of_damage(segment, expected, later);
+                scanner.at = self.end_of_damage(segment, expected, later_files);
                 let at = Corruption::at(&segment.path, expected.position, what);
                 self.note_lost(at, expected.next, scanner.at.next);
                 segment.update_table(|in_memory| {
@@ -316,15 +322,15 @@ impl LogScan<'_> {
             scanner.resume(&batch);
             self.add(segment, &batch);
         }
-        self.found.at = scanner.at;
+        self.scanned_log.at = scanner.at;
         Ok(())
     }
 
     /// Adds a batch to the offset table of its file, and applies its controls.
     fn add(&mut self, segment: &Segment, batch: &FoundBatch) {
         self.durable_upto = self.durable_upto.max(batch.header.durable_upto());
-        self.found.time = batch.header.appended_at;
-        batch.controls.iter().for_each(|control| self.found.state.apply(control));
+        self.scanned_log.time = batch.header.appended_at;
+        batch.controls.iter().for_each(|control| self.scanned_log.state.apply(control));
         segment.add(batch);
     }
 
@@ -333,11 +339,11 @@ impl LogScan<'_> {
     fn search_later_headers(
         &mut self,
         scanner: &mut BatchScanner<'_>,
-        later: &[SegmentHeader],
+        later_files: &[SegmentHeader],
     ) -> Result<LaterHeaders, Error> {
         let later_headers = scanner.later_headers()?;
         self.durable_upto = self.durable_upto.max(later_headers.durable_upto);
-        for header in later {
+        for header in later_files {
             let segment = self.open(header)?;
             let mut scanner = segment.scanner();
             while let Some(batch) = scanner.next_batch()? {
@@ -361,9 +367,9 @@ impl LogScan<'_> {
     }
 
     /// Returns where the log continues after corruption that no complete batch follows.
-    fn end_of_damage(&self, segment: &Segment, at: Cursor, later: &[SegmentHeader]) -> Cursor {
-        if let Some(later) = later.first() {
-            return Cursor { seq: later.first_seq, next: later.first.max(at.next), ..at };
+    fn end_of_damage(&self, segment: &Segment, at: Cursor, later_files: &[SegmentHeader]) -> Cursor {
+        if let Some(next_file) = later_files.first() {
+            return Cursor { seq: next_file.first_seq, next: next_file.first.max(at.next), ..at };
         }
         let seq = self.durable_upto.saturating_add(1);
         let Some(tail) = self.tail else { return Cursor { seq, ..at } };
@@ -375,17 +381,22 @@ impl LogScan<'_> {
     /// Records a corruption, and the loss of the records `first..upto`, which may be empty.
     fn note_lost(&mut self, corruption: Corruption, first: u64, upto: u64) {
         let gap = Gap::new(corruption, first, upto);
-        match self.found.gaps.last_mut().filter(|last| last.at.path == gap.at.path && last.upto == first) {
+        match self
+            .scanned_log
+            .gaps
+            .last_mut()
+            .filter(|last| last.at.path == gap.at.path && last.upto == first)
+        {
             // Adjacent corrupt batches are merged into one gap.
             Some(last) => *last = Gap::new(last.at.clone(), last.first, upto),
-            None => self.found.gaps.push(gap),
+            None => self.scanned_log.gaps.push(gap),
         }
     }
 
     /// If the log had files but none is valid any more, continues after the last id in `tail`, so that no id is reused.
     fn skip_lost_ids(&mut self) {
         let Some(tail) = self.tail else { return };
-        if !self.found.slots.is_empty() {
+        if !self.scanned_log.slots.is_empty() {
             return;
         }
         let damaged = self.files.iter().find(|(_, kind)| matches!(kind, HeaderState::Damaged));
@@ -395,10 +406,10 @@ impl LogScan<'_> {
             None if is_gone => tail.number,
             None => return,
         };
-        self.note_lost(self.missing(number), tail.first.max(1), tail.durable_next.max(1));
-        self.found.state.first = tail.first;
-        self.found.at.next = tail.durable_next.max(1);
-        self.found.at.seq = tail.durable_seq.saturating_add(1);
+        self.note_lost(self.missing_file(number), tail.first.max(1), tail.durable_next.max(1));
+        self.scanned_log.state.first = tail.first;
+        self.scanned_log.at.next = tail.durable_next.max(1);
+        self.scanned_log.at.seq = tail.durable_seq.saturating_add(1);
     }
 
     /// Finds the skips that are stored as lost records, as earlier versions write them.
@@ -406,15 +417,15 @@ impl LogScan<'_> {
     /// The files prove a skip: one ends at the gap with all of its batches intact, and its successor begins after the gap.
     /// Without that proof the ids stay lost. So do those before a missing file, which may have rolled the skip back.
     fn recognize_skips(&mut self) -> Result<(), Error> {
-        let headers: Vec<SegmentHeader> = self.found.slots.iter().map(|slot| slot.header).collect();
+        let headers: Vec<SegmentHeader> = self.scanned_log.slots.iter().map(|slot| slot.header).collect();
         let mut end = u64::MAX;
-        for (header, later) in headers.iter().zip(headers.iter().skip(1)).rev() {
-            if header.number.saturating_add(1) != later.number {
+        for (header, next_file) in headers.iter().zip(headers.iter().skip(1)).rev() {
+            if header.number.saturating_add(1) != next_file.number {
                 break;
             }
-            end = end.min(later.first);
+            end = end.min(next_file.first);
 
-            let state = &self.found.state;
+            let state = &self.scanned_log.state;
             let is_candidate = |(first, last): &(u64, u64)| {
                 last.saturating_add(1) == end
                     && (header.first..end).contains(first)
@@ -422,19 +433,19 @@ impl LogScan<'_> {
                     && !state.is_skipped(*first, *last)
             };
             if let Some((first, _)) = state.lost.iter().copied().find(is_candidate)
-                && self.intact_end(header, later)? == Some(first)
+                && self.intact_end(header, next_file)? == Some(first)
             {
-                self.found.state.skips.add(first..end);
+                self.scanned_log.state.skips.add(first..end);
             }
         }
         Ok(())
     }
 
     /// Returns the id after the last record of a full file, or `None` unless all of its batches are local and intact.
-    fn intact_end(&self, header: &SegmentHeader, later: &SegmentHeader) -> Result<Option<u64>, Error> {
+    fn intact_end(&self, header: &SegmentHeader, next_file: &SegmentHeader) -> Result<Option<u64>, Error> {
         let segment = self.open(header)?;
         let mut scanner = segment.scanner();
-        while scanner.at.seq < later.first_seq {
+        while scanner.at.seq < next_file.first_seq {
             if scanner.next_batch()?.is_none() {
                 return Ok(None);
             }
@@ -444,52 +455,59 @@ impl LogScan<'_> {
 
     /// Records the gaps that missing or corrupt files leave in the untrimmed part of the log.
     fn note_gaps(&mut self) -> Result<(), Error> {
-        let trimmed = self.found.state.first.max(1);
+        let trimmed = self.scanned_log.state.first.max(1);
         // Files that a rollback has superseded are skipped, because none of their records is missing.
-        let slots = without_superseded(self.found.slots.clone());
+        let slots = without_superseded(self.scanned_log.slots.clone());
         if let Some(header) = slots.first().map(|slot| slot.header).filter(|header| header.first > trimmed) {
-            self.note_lost(self.missing(header.number.saturating_sub(1)), trimmed, header.first);
+            self.note_lost(self.missing_file(header.number.saturating_sub(1)), trimmed, header.first);
         }
-        for (before, after) in slots.iter().zip(slots.iter().skip(1)) {
-            let number = before.header.number.saturating_add(1);
+        for (earlier_slot, later_slot) in slots.iter().zip(slots.iter().skip(1)) {
+            let number = earlier_slot.header.number.saturating_add(1);
             // The gap after a file that was read is already noted. Files with only trimmed records may be
             // removed in any order.
-            if number == after.header.number || before.get().is_some() || after.header.first <= trimmed {
+            if number == later_slot.header.number
+                || earlier_slot.get().is_some()
+                || later_slot.header.first <= trimmed
+            {
                 continue;
             }
-            let segment = self.open(&before.header)?;
+            let segment = self.open(&earlier_slot.header)?;
             // A stub does not say where its records end, and a copy of a log omits the files that a rollback superseded.
             if absent::is_stand_in(&segment.map) {
                 continue;
             }
-            segment.scan(u64::MAX, before.header.first)?;
-            if segment.next() < after.header.first {
-                self.note_lost(self.missing(number), segment.next().max(trimmed), after.header.first);
+            segment.scan(u64::MAX, earlier_slot.header.first)?;
+            if segment.next() < later_slot.header.first {
+                self.note_lost(
+                    self.missing_file(number),
+                    segment.next().max(trimmed),
+                    later_slot.header.first,
+                );
             }
         }
         Ok(())
     }
 
-    fn missing(&self, number: u64) -> Corruption {
+    fn missing_file(&self, number: u64) -> Corruption {
         let path = data_path(self.parameters, number);
-        let is_there = self.files.iter().any(|(found, _)| *found == number);
-        let what = if is_there { "its header does not match its checksum" } else { "the file is missing" };
+        let exists = self.files.iter().any(|(listed_number, _)| *listed_number == number);
+        let what = if exists { "its header does not match its checksum" } else { "the file is missing" };
         Corruption::of(&path, what)
     }
 
     /// Decides for each file after the end of the log whether it is set aside, deleted or kept.
-    fn sort_later_files(&mut self) {
-        let last = self.found.slots.last().map(|slot| slot.header.number);
+    fn classify_later_files(&mut self) {
+        let last = self.scanned_log.slots.last().map(|slot| slot.header.number);
         for (number, kind) in self.files.iter().filter(|(number, _)| last.is_none_or(|last| *number > last)) {
             match kind {
                 HeaderState::Damaged => {
                     let path = data_path(self.parameters, *number);
                     let what = "its header does not match its checksum; the whole file is moved aside";
-                    let next = self.found.at.next;
-                    self.found.gaps.push(Gap::new(Corruption::of(&path, what), next, next));
-                    self.found.set_aside.push(*number);
+                    let next = self.scanned_log.at.next;
+                    self.scanned_log.gaps.push(Gap::new(Corruption::of(&path, what), next, next));
+                    self.scanned_log.set_aside.push(*number);
                 }
-                HeaderState::Valid(_) => self.found.discarded.push(*number),
+                HeaderState::Valid(_) => self.scanned_log.discarded.push(*number),
                 // A blank file stays until its number is needed again, because deleting up to a gigabyte is slow.
                 HeaderState::Blank => {}
             }

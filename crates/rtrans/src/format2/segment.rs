@@ -1,5 +1,9 @@
 //! `Segment`: one memory-mapped data file of format 2, with the offset table that locates its records. Every record
 //! that is read is verified against its checksum.
+//!
+//! The file is a sequence of *batches* (atomic writes) of *frames* (records with their lengths and checksums). A
+//! record's *ordinal* is its index within the file. A *hole* is a range of records that were lost to corruption, and
+//! to *salvage* a corrupt batch is to recover those of its records that still match their checksums.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -207,11 +211,11 @@ impl Segment {
             return Err(self.damaged(id, id, None, "it has no such record"));
         };
         let Some(offset) = offset else {
-            let mut run = self.run_compressed(id, id.saturating_add(1), batch)?.into_iter();
-            return run.next().ok_or_else(|| self.lost(id));
+            let mut run = self.read_compressed(id, id.saturating_add(1), batch)?.into_iter();
+            return run.next().ok_or_else(|| self.hole_error(id));
         };
         if offset == HOLE {
-            return Err(self.lost(id));
+            return Err(self.hole_error(id));
         }
 
         // Header and payload are copied in one step, so that the CPU stalls on memory only once.
@@ -219,7 +223,7 @@ impl Segment {
         let len = self.map.len().saturating_sub(offset.into()).min(PREFETCH_BYTES as u64);
         let prefetched = prefetched.get_mut(..usize::try_from(len).unwrap_or(0)).unwrap_or_default();
         if !self.try_copy(prefetched, offset.into())? {
-            return self.read_again(id, offset);
+            return self.reread_if_index_corrupt(id, offset);
         }
         let appended_at = Some(time_of(batch.appended_at));
         if let Some((frame, _)) = read_frame(prefetched, id) {
@@ -231,11 +235,11 @@ impl Segment {
         let start = u64::from(offset) + FRAME_HEADER_BYTES as u64;
         let header =
             FrameHeader::read(prefetched).filter(|header| start + u64::from(header.len) <= self.map.len());
-        let Some(header) = header else { return self.read_again(id, offset) };
+        let Some(header) = header else { return self.reread_if_index_corrupt(id, offset) };
         let mut bytes = vec![0; header.len as usize];
         self.map.read_exact_at(&mut bytes, start)?;
         if !header.matches(id, &bytes) {
-            return self.read_again(id, offset);
+            return self.reread_if_index_corrupt(id, offset);
         }
         Ok(Record { id: trans_id, type_no: TypeNo(header.type_no), appended_at, bytes })
     }
@@ -243,7 +247,7 @@ impl Segment {
     /// Handles a record that fails verification. If the index file is corrupt, rebuilds the table from the data, and
     /// reads the record again.
     #[cold]
-    fn read_again(&self, id: u64, offset: u32) -> Result<Record, Error> {
+    fn reread_if_index_corrupt(&self, id: u64, offset: u32) -> Result<Record, Error> {
         if self.index().is_none_or(|index| index.verified_body().is_some()) {
             return Err(self.damaged(id, id, Some(offset), "the record does not match its checksum"));
         }
@@ -254,22 +258,22 @@ impl Segment {
     /// Decompresses a batch, or returns it from the one-entry cache. A corrupt batch is salvaged.
     fn decompress_batch(&self, id: u64, batch: BatchEntry) -> Result<Arc<DecompressedBatch>, Error> {
         if batch.offset == HOLE {
-            return Err(self.lost(id));
+            return Err(self.hole_error(id));
         }
-        let last = self.decompressed.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        if let Some(decompressed) = last.filter(|decompressed| decompressed.offset == batch.offset) {
+        let cached = self.decompressed.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        if let Some(decompressed) = cached.filter(|decompressed| decompressed.offset == batch.offset) {
             return Ok(decompressed);
         }
 
         let mut scanner = self.scanner();
         let Some((header, body)) = scanner.batch_at(batch.offset.into())? else {
-            let (first, last) = self.run_of(id);
+            let (first, last) = self.batch_bounds(id);
             let what = "the batch header is corrupt, or the file ends before the batch does";
             return Err(self.damaged(first, last, Some(batch.offset), what));
         };
-        let whole = batch::open(&header, body, self.header.generation, 1 << 31);
+        let intact_body = batch::open(&header, body, self.header.generation, 1 << 31);
         let Body { frames, offsets, .. } =
-            whole.unwrap_or_else(|| salvage(&header, Some(header.digest), body));
+            intact_body.unwrap_or_else(|| salvage(&header, Some(header.digest), body));
         let frames = Arc::new(frames.into_owned());
         let decompressed = Arc::new(DecompressedBatch { offset: batch.offset, header, frames, offsets });
         *self.decompressed.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&decompressed));
@@ -292,11 +296,11 @@ impl Segment {
                     return Err(self.damaged(from, from, None, "it has no such record"));
                 };
                 drop(table);
-                return self.run_compressed(from, end, batch);
+                return self.read_compressed(from, end, batch);
             };
             if offset == HOLE {
                 drop(table);
-                return Err(self.lost(from));
+                return Err(self.hole_error(from));
             }
             let limit = offset.saturating_add(u32::try_from(bytes_max).unwrap_or(u32::MAX));
             (offset, table.pieces(ordinal, self.ordinal(end), limit)?)
@@ -307,9 +311,9 @@ impl Segment {
             if self.try_copy(&mut header, offset.into())? { FrameHeader::read(&header) } else { None };
         // The first record alone may be larger than `bytes_max`.
         let first_bytes = header.map_or(0, |header| FRAME_HEADER_BYTES.saturating_add(header.len as usize));
-        match self.collect(from, &pieces, bytes_max.max(first_bytes), buffer)? {
+        match self.read_pieces(from, &pieces, bytes_max.max(first_bytes), buffer)? {
             Some(batch) => Ok(batch),
-            None => Ok(RecordBatch::of(&self.read_again(from, offset)?)),
+            None => Ok(RecordBatch::of(&self.reread_if_index_corrupt(from, offset)?)),
         }
     }
 
@@ -329,8 +333,8 @@ impl Segment {
         Some(Peeked { len: FrameHeader::read(&header)?.len as usize, appended_at })
     }
 
-    /// Reads the records of several batches into one buffer.
-    fn collect(
+    /// Reads the records of several batches into one buffer. Returns `None` if not even the first one is valid.
+    fn read_pieces(
         &self,
         from: u64,
         pieces: &[Piece],
@@ -346,12 +350,12 @@ impl Segment {
             let len = usize::try_from(end.saturating_sub(piece.offset.into()))
                 .unwrap_or(usize::MAX)
                 .min(bytes_left);
-            let after = filled.saturating_add(len);
-            if bytes.len() < after {
-                bytes.resize(after, 0);
+            let piece_end = filled.saturating_add(len);
+            if bytes.len() < piece_end {
+                bytes.resize(piece_end, 0);
             }
 
-            let target = bytes.get_mut(filled..after).unwrap_or_default();
+            let target = bytes.get_mut(filled..piece_end).unwrap_or_default();
             let (len, next) = self.copy_frames(target, piece.offset.into(), id, piece.count)?;
             if next > id {
                 times.push(narrow(id.saturating_sub(from)), piece.appended_at);
@@ -370,37 +374,43 @@ impl Segment {
 
     /// Copies consecutive frames and verifies them, up to the first incomplete one. Returns how many bytes
     /// they take, and the id after the last of them.
-    fn copy_frames(&self, into: &mut [u8], at: u64, first: u64, count: u32) -> Result<(usize, u64), Error> {
+    fn copy_frames(
+        &self,
+        into: &mut [u8],
+        file_offset: u64,
+        first: u64,
+        count: u32,
+    ) -> Result<(usize, u64), Error> {
         let end = first.saturating_add(u64::from(count));
         let mut copied = 0usize;
         let mut verified = 0usize;
         let mut id = first;
-        let mut joined = Vec::new();
+        let mut scratch = Vec::new();
         while id < end && copied < into.len() {
-            let upto = copied.saturating_add(STEP_BYTES).min(into.len());
-            let piece = into.get_mut(copied..upto).unwrap_or_default();
-            if !self.try_copy(piece, at.saturating_add(copied as u64))? {
+            let step_end = copied.saturating_add(STEP_BYTES).min(into.len());
+            let piece = into.get_mut(copied..step_end).unwrap_or_default();
+            if !self.try_copy(piece, file_offset.saturating_add(copied as u64))? {
                 break;
             }
-            copied = upto;
-            let rest = into.get(verified..copied).unwrap_or_default();
-            let (len, next) = verify_frames(rest, id..end, &mut joined);
+            copied = step_end;
+            let unverified = into.get(verified..copied).unwrap_or_default();
+            let (len, next) = verify_frames(unverified, id..end, &mut scratch);
             verified += len;
             id = next;
-            if !is_cut(rest.split_at(len).1) {
+            if !is_partial_frame(unverified.split_at(len).1) {
                 break;
             }
         }
         Ok((verified, id))
     }
 
-    fn run_compressed(&self, from: u64, end: u64, batch: BatchEntry) -> Result<RecordBatch, Error> {
+    fn read_compressed(&self, from: u64, end: u64, batch: BatchEntry) -> Result<RecordBatch, Error> {
         let decompressed = self.decompress_batch(from, batch)?;
         let end = end.min(decompressed.header.next());
         let count = (from..end).take_while(|id| decompressed.offset_of(*id).is_some()).count() as u64;
         let first = TransId::new(from).filter(|_| count > 0);
         let (Some(start), Some(first)) = (decompressed.offset_of(from), first) else {
-            return Err(self.lost_in(&decompressed, from));
+            return Err(self.salvage_error(&decompressed, from));
         };
         let times = AppendTimes::one(batch.appended_at);
         let frames = Arc::clone(&decompressed.frames);
@@ -449,26 +459,31 @@ impl Segment {
 
     /// Returns the error for a lost record of a compressed batch. It names all lost records next to it in the
     /// batch.
-    fn lost_in(&self, decompressed: &DecompressedBatch, id: u64) -> Error {
+    fn salvage_error(&self, decompressed: &DecompressedBatch, id: u64) -> Error {
         let is_lost = |id: &u64| decompressed.offset_of(*id).is_none();
-        let (from, to) = self.run_of(id);
+        let (from, to) = self.batch_bounds(id);
         let first = (from..id).rev().take_while(is_lost).last().unwrap_or(id);
         let last = (id..=to).take_while(is_lost).last().unwrap_or(id);
         self.damaged(first, last, Some(decompressed.offset), "the records do not match their checksums")
     }
 
     /// Returns the first and the last record of the batch that contains a record, according to the table.
-    fn run_of(&self, id: u64) -> (u64, u64) {
+    fn batch_bounds(&self, id: u64) -> (u64, u64) {
         let table = self.table();
-        let run = table.batch_of(self.ordinal(id)).ok().flatten();
-        let next = run.and_then(|(number, _)| table.batch(number.saturating_add(1)).ok().flatten());
-        let first = run.map_or(id, |(_, run)| self.id(run.ordinal));
-        (first, self.id(next.map_or_else(|| table.count(), |next| next.ordinal)).saturating_sub(1).max(first))
+        let batch = table.batch_of(self.ordinal(id)).ok().flatten();
+        let next_batch = batch.and_then(|(number, _)| table.batch(number.saturating_add(1)).ok().flatten());
+        let first = batch.map_or(id, |(_, batch)| self.id(batch.ordinal));
+        (
+            first,
+            self.id(next_batch.map_or_else(|| table.count(), |next_batch| next_batch.ordinal))
+                .saturating_sub(1)
+                .max(first),
+        )
     }
 
     /// Returns the error for a record in a hole. It names the whole hole.
-    fn lost(&self, id: u64) -> Error {
-        let (first, last) = self.run_of(id);
+    fn hole_error(&self, id: u64) -> Error {
+        let (first, last) = self.batch_bounds(id);
         self.damaged(first, last, None, "batches are missing or do not match their checksums")
     }
 
@@ -482,7 +497,7 @@ impl Segment {
 }
 
 /// Returns true if the frame at the beginning of these bytes continues after them.
-fn is_cut(bytes: &[u8]) -> bool {
+fn is_partial_frame(bytes: &[u8]) -> bool {
     let len = FrameHeader::read(bytes).map(|header| FRAME_HEADER_BYTES.saturating_add(header.len as usize));
     len.is_none_or(|len| len > bytes.len())
 }

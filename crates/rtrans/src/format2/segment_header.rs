@@ -1,7 +1,8 @@
 //! The header of a data file of format 2. It identifies the file and its log, and has the generation that salts the
 //! checksums of the file's batches.
 //!
-//! A recycled file still has its old number in its header, so it is not part of the log until it is written.
+//! A file whose records are all trimmed may be *recycled*: renamed to a later number, and overwritten. Until it is
+//! written, its header still has the old number, so it is not part of the log.
 
 use crate::bytes::{has_crc, on_disk, with_crc};
 

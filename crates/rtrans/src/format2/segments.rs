@@ -1,5 +1,9 @@
 //! `SegmentSet`: the read side of format 2, an ordered list of data files that all readers share. Finding a file takes
 //! no lock: the list is copy-on-write, and the bounds of the log are atomics.
+//!
+//! A *slot* is one entry of the list. An *absent* file is in remote storage, and has only a stub on the local disk. A
+//! *skip* is a range of ids that never had records. A rollback starts a new file, which *supersedes* the records of
+//! earlier files from its first id on.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -43,14 +47,14 @@ pub(crate) struct SegmentSet {
     /// How many files were opened.
     opened: AtomicU64,
     /// The bytes read with the hint `in_passing` since the resident pages were last released.
-    passed: AtomicU64,
+    bytes_in_passing: AtomicU64,
     /// Records before this one are trimmed.
     pub(crate) first: AtomicU64,
     /// The id after the last record that may be read. It is published after the record's bytes and its entry
     /// in the table.
     next: AtomicU64,
     /// The visibility limit: records from this id on are hidden from readers, even if they are durable.
-    hidden: AtomicU64,
+    first_hidden: AtomicU64,
     /// The number of the last batch that the writer has written.
     batches: AtomicU64,
     /// The remote storage of absent files. Locked during a fetch.
@@ -93,10 +97,10 @@ impl SegmentSet {
             parameters: *parameters,
             slots: ArcSwap::default(),
             opened: AtomicU64::new(0),
-            passed: AtomicU64::new(0),
+            bytes_in_passing: AtomicU64::new(0),
             first: AtomicU64::new(1),
             next: AtomicU64::new(1),
-            hidden: AtomicU64::new(u64::MAX),
+            first_hidden: AtomicU64::new(u64::MAX),
             batches: AtomicU64::new(0),
             remote: OnceLock::new(),
             unindexed: Mutex::new(Vec::new()),
@@ -114,11 +118,11 @@ impl SegmentSet {
     /// Like [`SegmentSet::bounds`], without the hidden records.
     pub(crate) fn visible_bounds(&self) -> (u64, u64) {
         let (first, next) = self.bounds();
-        (first, next.min(self.hidden.load(Ordering::Acquire).max(first)))
+        (first, next.min(self.first_hidden.load(Ordering::Acquire).max(first)))
     }
 
     pub(crate) fn hide_from(&self, first: u64) {
-        self.hidden.store(first, Ordering::Release);
+        self.first_hidden.store(first, Ordering::Release);
     }
 
     pub(crate) fn batches_written(&self) -> u64 {
@@ -276,15 +280,15 @@ impl SegmentSet {
     pub(crate) fn drop_before(&self, first: u64) -> BTreeSet<u64> {
         let slots = self.slots();
         // A file is no longer needed if the next one begins at or before the first record that is kept.
-        let done = slots
+        let trimmed_count = slots
             .windows(2)
             .take_while(|pair| pair.get(1).is_some_and(|next| next.header.first <= first))
             .count();
-        let (gone, kept) = slots.split_at(done);
-        if done > 0 {
-            self.slots.store(Arc::new(kept.to_vec()));
+        let (trimmed_slots, kept_slots) = slots.split_at(trimmed_count);
+        if trimmed_count > 0 {
+            self.slots.store(Arc::new(kept_slots.to_vec()));
         }
-        gone.iter().map(|slot| slot.header.number).collect()
+        trimmed_slots.iter().map(|slot| slot.header.number).collect()
     }
 
     /// Returns the files whose index was missing or invalid, and clears the list of them.
@@ -317,38 +321,38 @@ impl SegmentSet {
     }
 
     pub(crate) fn count_read_in_passing(&self, bytes: usize) {
-        if self.passed.fetch_add(bytes as u64, Ordering::Relaxed) >= PASSED_BYTES_MAX {
+        if self.bytes_in_passing.fetch_add(bytes as u64, Ordering::Relaxed) >= PASSED_BYTES_MAX {
             self.release();
         }
     }
 
     /// Releases the resident pages of all mapped files, until they are read again.
     pub(crate) fn release(&self) {
-        self.passed.store(0, Ordering::Relaxed);
+        self.bytes_in_passing.store(0, Ordering::Relaxed);
         self.slots().iter().filter_map(|slot| slot.get()).for_each(|segment| segment.release());
     }
 
-    /// Adds the first records in `ids` that have one of these types to `found`, up to about one run. Adds at least
+    /// Adds the first records in `ids` that have one of these types to `selected`, up to about one run. Adds at least
     /// one, unless none matches. Returns the id at which the search continues.
     pub(crate) fn select(
         &self,
         types: &[u32],
         ids: Range<u64>,
-        found: &mut SelectedRecords,
+        selected: &mut SelectedRecords,
     ) -> Result<u64, Error> {
         let Range { start: mut from, end } = ids;
-        while from < end && found.is_empty() {
+        while from < end && selected.is_empty() {
             // The list is loaded again for each file, because an old one would keep all of its files open.
             let slots = self.slots.load();
             let (segment, segment_end) = self.segment_of(&slots, from)?;
-            let next = segment.select(types, from..segment_end.min(end), found);
+            let next = segment.select(types, from..segment_end.min(end), selected);
             from = next.map_err(|error| self.fit_to_gap(error, segment, from, segment_end))?;
         }
         Ok(from)
     }
 
-    /// Returns the first record that was appended at this time or later, see [`TimeSearch`]. `now` is the
-    /// time of the clock.
+    /// Returns the first record that was appended at `micros` or later, see [`TimeSearch`]. `now` is the current time.
+    /// Both are in microseconds since 1970.
     pub(crate) fn seek_time(&self, micros: u64, now: u64) -> Result<Option<u64>, Error> {
         let (mut from, next) = self.visible_bounds();
         let mut search = TimeSearch::new(micros, now);
@@ -362,17 +366,17 @@ impl SegmentSet {
             }
 
             // The creation times in the headers let the search skip absent files, so that it fetches at most one.
-            let after = slots.partition_point(|slot| slot.header.first <= from);
-            if let Some([own, later]) = slots.get(after.saturating_sub(1)..=after)
+            let next_index = slots.partition_point(|slot| slot.header.first <= from);
+            if let Some([this_file, next_file]) = slots.get(next_index.saturating_sub(1)..=next_index)
                 && self.remote.get().is_some()
-                && self.is_slot_absent(own)
+                && self.is_slot_absent(this_file)
             {
-                if later.header.created_at < micros {
-                    from = later.header.first;
+                if next_file.header.created_at < micros {
+                    from = next_file.header.first;
                     search.first = None;
                     continue;
                 }
-                if own.header.created_at >= micros {
+                if this_file.header.created_at >= micros {
                     return Ok(search.first.or(Some(from)));
                 }
             }
@@ -388,10 +392,10 @@ impl SegmentSet {
 
     /// Returns the file that contains a record, and the id after the last record of that file.
     fn segment_of<'a>(&self, slots: &'a [Arc<Slot>], id: u64) -> Result<(&'a Arc<Segment>, u64), Error> {
-        let after = slots.partition_point(|slot| slot.header.first <= id);
-        let slot = after.checked_sub(1).and_then(|index| slots.get(index));
-        let Some(slot) = slot else { return Err(self.missing(id, slots)) };
-        let end = slots.get(after).map_or(u64::MAX, |next| next.header.first);
+        let next_index = slots.partition_point(|slot| slot.header.first <= id);
+        let slot = next_index.checked_sub(1).and_then(|index| slots.get(index));
+        let Some(slot) = slot else { return Err(self.missing_file_error(id, slots)) };
+        let end = slots.get(next_index).map_or(u64::MAX, |next| next.header.first);
         Ok((self.open(slot, end)?, end))
     }
 
@@ -456,7 +460,7 @@ impl SegmentSet {
     /// Returns the error for a record that is before the first file but not trimmed. Its file is missing, or all
     /// files are.
     #[cold]
-    fn missing(&self, id: u64, slots: &[Arc<Slot>]) -> Error {
+    fn missing_file_error(&self, id: u64, slots: &[Arc<Slot>]) -> Error {
         let upto = slots.first().map_or(self.bounds().1, |slot| slot.header.first);
         let corruption = Corruption::of(Path::new(""), "a data file is missing").with_lost_ids(id, id);
         self.with_records_around(corruption, id, 1..upto)
@@ -490,16 +494,16 @@ mod file_tests;
 
 /// The tolerance for a clock that steps back. Within it, new timestamps stand still until the clock has caught up.
 /// Beyond it, the earlier timestamps count as wrong.
-const STEP_MICROS: u64 = 60_000_000;
+const CLOCK_TOLERANCE_MICROS: u64 = 60_000_000;
 
 /// The year 2020, in which this format did not exist yet. A clock with an earlier time was never set.
-const SET_MICROS: u64 = 1_577_836_800_000_000;
+const EARLIEST_VALID_MICROS: u64 = 1_577_836_800_000_000;
 
 /// Returns the timestamp of a new batch, given the timestamp `last` of the previous one.
 ///
 /// Timestamps are monotonic, unless the clock was clearly ahead before. An unset clock never moves them back.
 pub(crate) fn next_time(last: u64, now: u64) -> u64 {
-    let was_ahead = last > now.saturating_add(STEP_MICROS) && now >= SET_MICROS;
+    let was_ahead = last > now.saturating_add(CLOCK_TOLERANCE_MICROS) && now >= EARLIEST_VALID_MICROS;
     if was_ahead { now } else { last.max(now) }
 }
 
@@ -511,14 +515,18 @@ pub(crate) fn next_time(last: u64, now: u64) -> u64 {
 pub(crate) struct TimeSearch {
     micros: u64,
     /// Times after this one are in the future.
-    upto: u64,
+    latest_plausible: u64,
     /// The first record after the last one that is known to be older.
     first: Option<u64>,
 }
 
 impl TimeSearch {
     pub(crate) fn new(micros: u64, now: u64) -> TimeSearch {
-        TimeSearch { micros, upto: now.saturating_add(STEP_MICROS).max(micros), first: None }
+        TimeSearch {
+            micros,
+            latest_plausible: now.saturating_add(CLOCK_TOLERANCE_MICROS).max(micros),
+            first: None,
+        }
     }
 
     /// Searches the records of a file that are in a range of ids. Returns true if the search is over.
@@ -541,7 +549,7 @@ impl TimeSearch {
             return false;
         }
         self.first.get_or_insert(id);
-        batch.appended_at <= self.upto
+        batch.appended_at <= self.latest_plausible
     }
 }
 
@@ -549,7 +557,7 @@ impl TimeSearch {
 mod tests {
     use super::*;
 
-    const NOW: u64 = SET_MICROS + 1_000_000_000_000;
+    const NOW: u64 = EARLIEST_VALID_MICROS + 1_000_000_000_000;
     const YEAR: u64 = 31_536_000_000_000;
 
     /// Returns the place of the batch that is found among batches with these times.

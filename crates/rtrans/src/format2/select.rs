@@ -1,5 +1,5 @@
-//! Scans a data file for records of certain types. The offset table supplies the candidates, and each type is checked
-//! again in the record itself, which has a checksum.
+//! The part of a scan that filters one data file by record type (`Scan::types`). The file's offset table supplies the
+//! candidates. Each type is checked again in the record's *frame*, its stored form, which has a checksum.
 
 use std::ops::Range;
 
@@ -16,52 +16,53 @@ use crate::record::{RUN_BYTES, Row, SelectedRecords};
 const LOCATIONS_MAX: usize = 64;
 
 impl Segment {
-    /// Adds the first records in `ids` that have one of these types to `found`, up to about [`RUN_BYTES`]. Returns
+    /// Adds the first records in `ids` that have one of these types to `selected`, up to about [`RUN_BYTES`]. Returns
     /// the id at which the search continues, which is `ids.end` if the file has no more.
     pub(crate) fn select(
         &self,
         types: &[u32],
         ids: Range<u64>,
-        found: &mut SelectedRecords,
+        selected: &mut SelectedRecords,
     ) -> Result<u64, Error> {
         let Range { start: from, end } = ids;
         let (mut locations, mut next) = {
             let table = self.table();
             let first = self.ordinal(from);
-            let upto = self.ordinal(end);
-            let (locations, next) = table.find(types, first..upto, LOCATIONS_MAX)?;
-            (locations, if next < upto { self.id(next) } else { end })
+            let end_ordinal = self.ordinal(end);
+            let (locations, next) = table.find(types, first..end_ordinal, LOCATIONS_MAX)?;
+            (locations, if next < end_ordinal { self.id(next) } else { end })
         };
         if next <= from {
-            return self.select_one(types, from, found);
+            return self.select_one(types, from, selected);
         }
 
         // Three passes read all headers, copy all frames, and verify all checksums. In each pass the CPU can overlap
         // many memory loads.
         let lens = self.lens(&locations);
-        if let Some(left) = locations.get(lens.len()) {
-            next = self.id(left.ordinal);
+        if let Some(first_omitted) = locations.get(lens.len()) {
+            next = self.id(first_omitted.ordinal);
             locations.truncate(lens.len());
         }
-        let ranges = self.gather(&locations, &lens, &mut found.bytes);
+        let ranges = self.gather(&locations, &lens, &mut selected.bytes);
 
         for (location, range) in locations.iter().zip(ranges) {
             let id = self.id(location.ordinal);
-            let frame = found.bytes.get(range.clone()).and_then(|bytes| read_frame(bytes, id));
+            let frame = selected.bytes.get(range.clone()).and_then(|bytes| read_frame(bytes, id));
             if let Some(((frame, _), id)) = frame.zip(TransId::new(id)) {
                 if types.contains(&frame.type_no) {
                     let payload = range.start.saturating_add(FRAME_HEADER_BYTES)..range.end;
                     let type_no = TypeNo(frame.type_no);
                     let appended_at = Some(time_of(location.appended_at));
-                    found.rows.push(Row { id, type_no, appended_at, bytes: payload });
+                    selected.rows.push(Row { id, type_no, appended_at, bytes: payload });
                 }
                 continue;
             }
 
-            let after = self.select_one(types, id, found)?;
+            // The record is compressed, lost or corrupt. A single read decompresses it, or reports the error.
+            let resume_id = self.select_one(types, id, selected)?;
             // The size of a compressed record is unknown until it is read, so the limit is checked after each one.
-            if after == id || found.bytes.len() >= RUN_BYTES {
-                return Ok(after);
+            if resume_id == id || selected.bytes.len() >= RUN_BYTES {
+                return Ok(resume_id);
             }
         }
         Ok(next)
@@ -83,14 +84,14 @@ impl Segment {
     /// Returns the unverified frame lengths of as many records as fit into [`RUN_BYTES`], and at least of the first.
     /// The length is 0 for a frame that is compressed, lost or out of bounds.
     fn lens(&self, locations: &[RecordLocation]) -> Vec<usize> {
-        let mut left = RUN_BYTES;
+        let mut bytes_left = RUN_BYTES;
         let mut lens: Vec<usize> = Vec::with_capacity(locations.len());
         for location in locations {
             let len = self.len_at(location).unwrap_or(0);
-            if len > left && !lens.is_empty() {
+            if len > bytes_left && !lens.is_empty() {
                 break;
             }
-            left = left.saturating_sub(len);
+            bytes_left = bytes_left.saturating_sub(len);
             lens.push(len);
         }
         lens

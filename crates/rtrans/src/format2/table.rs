@@ -1,5 +1,6 @@
 //! `OffsetTable`: locates the records and batches of one data file. The table is in memory while the file grows, and in
-//! `index.N` once the file is full. A record's *ordinal* is its index within the file, counted from 0.
+//! `index.N` once the file is full. A record's *ordinal* is its index within the file, counted from 0. Its *frame* is
+//! its stored form, with length and checksum. A *hole* is a range of lost records, whose offsets are `HOLE`.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -86,23 +87,23 @@ impl OffsetTable {
         Ok(self.batch(number)?.map(|batch| (number, batch)))
     }
 
-    /// Returns the batches, or the parts of them, with the records from `ordinal` to `end` that begin before
-    /// `limit`.
+    /// Splits the records `ordinal..end` into one piece for each batch. Stops at a hole, and at the first later batch
+    /// that begins at the file offset `limit` or beyond it.
     pub(crate) fn pieces(&self, ordinal: u32, end: u32, limit: u32) -> Result<Vec<Piece>, Error> {
         let mut pieces = Vec::new();
         let mut offset = self.offset(ordinal)?.unwrap_or(HOLE);
         let mut from = ordinal;
-        let mut found = self.batch_of(ordinal)?;
-        while let Some((number, batch)) = found {
+        let mut current_batch = self.batch_of(ordinal)?;
+        while let Some((number, batch)) = current_batch {
             let next = self.batch(number.saturating_add(1))?;
-            let upto = next.map_or_else(|| self.count(), |next| next.ordinal).min(end);
+            let end_ordinal = next.map_or_else(|| self.count(), |next| next.ordinal).min(end);
             let next = next.filter(|next| next.offset != HOLE);
-            let stop = next.map_or_else(|| self.end(), |next| next.offset);
-            let count = upto.saturating_sub(from);
-            pieces.push(Piece { offset, end: stop, count, appended_at: batch.appended_at });
-            from = upto;
-            offset = stop.saturating_add(BATCH_HEADER);
-            found = next
+            let end_offset = next.map_or_else(|| self.end(), |next| next.offset);
+            let count = end_ordinal.saturating_sub(from);
+            pieces.push(Piece { offset, end: end_offset, count, appended_at: batch.appended_at });
+            from = end_ordinal;
+            offset = end_offset.saturating_add(BATCH_HEADER);
+            current_batch = next
                 .filter(|next| next.offset < limit && next.ordinal < end)
                 .map(|next| (number.saturating_add(1), next));
         }
@@ -144,10 +145,10 @@ impl OffsetTable {
             if !batch_ordinals.contains(&ordinal) {
                 // The table has no batch for this record. The search continues with it, and reports the
                 // corruption.
-                let Some((number, found)) = self.batch_of(ordinal)? else { return Ok((locations, ordinal)) };
-                let after = self.batch(number.saturating_add(1))?.map_or(u32::MAX, |next| next.ordinal);
-                batch_ordinals = found.ordinal..after;
-                appended_at = found.appended_at;
+                let Some((number, batch)) = self.batch_of(ordinal)? else { return Ok((locations, ordinal)) };
+                let end_ordinal = self.batch(number.saturating_add(1))?.map_or(u32::MAX, |next| next.ordinal);
+                batch_ordinals = batch.ordinal..end_ordinal;
+                appended_at = batch.appended_at;
             }
             locations.push(RecordLocation { ordinal, offset: self.offset(ordinal)?, appended_at });
         }
@@ -239,9 +240,9 @@ impl MemoryTable {
             self.types.extend_from_slice(types.get(start..end).unwrap_or_default());
         }
         self.push_hole(header.next());
-        let after = header.after(offset, self.block);
-        self.end = narrow(after.position);
-        self.next_seq = after.seq;
+        let next_batch = header.after(offset, self.block);
+        self.end = narrow(next_batch.position);
+        self.next_seq = next_batch.seq;
     }
 
     /// Marks the records from the end of the table to before `upto` as lost (a *hole*). A hole that is too long for
@@ -267,9 +268,9 @@ impl MemoryTable {
     }
 
     /// See [`OffsetTable::find`](super::table::OffsetTable::find).
-    fn find(&self, types: &[u32], ids: Range<u32>, count_max: usize) -> Vec<u32> {
-        let column = self.types.get(ids.start as usize..ids.end as usize).unwrap_or_default();
-        let column = ids.zip(column);
+    fn find(&self, types: &[u32], ordinals: Range<u32>, count_max: usize) -> Vec<u32> {
+        let column = self.types.get(ordinals.start as usize..ordinals.end as usize).unwrap_or_default();
+        let column = ordinals.zip(column);
         match types {
             [one] => column.filter(|row| row.1 == one).map(|row| row.0).take(count_max).collect(),
             _ => column.filter(|row| types.contains(row.1)).map(|row| row.0).take(count_max).collect(),

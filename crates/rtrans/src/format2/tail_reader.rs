@@ -1,4 +1,8 @@
 //! `TailReader`: tails the files of a log of format 2 that another process may be writing concurrently.
+//!
+//! The writer reports its progress in a small file named `tail`. When that file changes, the reader scans the new
+//! batches, and replays their *controls* (changes to the log's metadata). It *publishes* a record, which makes it
+//! visible in this process, once the record has reached the durability level that its producer requested.
 
 use std::sync::Arc;
 
@@ -62,13 +66,13 @@ impl TailReader {
         }
         // On a mount with a cache, `tail` may be visible before the data to which it refers. Opening the
         // files again may help; otherwise the next call finds the data.
-        if status.tail.is_some_and(|tail| tail.durable_next > self.at.next && self.is_of(&tail)) {
+        if status.tail.is_some_and(|tail| tail.durable_next > self.at.next && self.is_same_log(&tail)) {
             self.rescan()?;
         }
         self.publish(status)
     }
 
-    fn is_of(&self, tail: &Tail) -> bool {
+    fn is_same_log(&self, tail: &Tail) -> bool {
         self.segment.as_ref().is_none_or(|segment| segment.header.log_id == tail.log_id)
     }
 
@@ -79,17 +83,19 @@ impl TailReader {
         loop {
             self.read_file(&segment)?;
             // If the writer is in this file and all of its records were read, no other file has to be checked.
-            let here = (segment.header.log_id, segment.header.number, self.at.next);
-            if has_live_writer && tail.is_some_and(|tail| (tail.log_id, tail.number, tail.next) == here) {
+            let read_position = (segment.header.log_id, segment.header.number, self.at.next);
+            if has_live_writer
+                && tail.is_some_and(|tail| (tail.log_id, tail.number, tail.next) == read_position)
+            {
                 return Ok(true);
             }
 
             let Some(header) = self.header_after(&segment)? else {
                 // There is nothing new, or the writer is far ahead and has already trimmed and reused the
                 // files in between.
-                let own = read_header(&self.segments.disk, &segment.path).ok().flatten();
+                let header_on_disk = read_header(&self.segments.disk, &segment.path).ok().flatten();
                 let is_last = tail.is_none_or(|tail| tail.number <= segment.header.number);
-                return Ok(is_last && own == Some(segment.header));
+                return Ok(is_last && header_on_disk == Some(segment.header));
             };
             if header.first_seq != self.at.seq {
                 // Either the batches before the new file are not all visible yet, or this reader has read batches
@@ -103,10 +109,10 @@ impl TailReader {
                 opened => Arc::new(opened?),
             };
             let mut scanner = segment.scanner();
-            let begin = scanner.at;
+            let file_start = scanner.at;
             let Some(first_batch) = scanner.next_batch()? else { return Ok(true) };
-            let is_rolled_back = begin.next < self.at.next;
-            self.at = begin;
+            let is_rolled_back = file_start.next < self.at.next;
+            self.at = file_start;
             if is_rolled_back {
                 first_batch.controls.iter().for_each(|control| self.state.apply(control));
                 self.begin_timeline();
@@ -144,9 +150,9 @@ impl TailReader {
 
     /// Begins a new timeline after the log was truncated, unless its writer has stored one.
     fn begin_timeline(&mut self) {
-        let known = self.segments.timelines.current();
-        if self.state.timelines.current() == known {
-            let timeline = known.saturating_add(1);
+        let published_timeline = self.segments.timelines.current();
+        if self.state.timelines.current() == published_timeline {
+            let timeline = published_timeline.saturating_add(1);
             let after = self.at.next.saturating_sub(1);
             self.state.apply(&Control::Fork(Fork { timeline, after, is_rollback: true }));
         }
@@ -155,47 +161,49 @@ impl TailReader {
     /// Hides the records that were rolled back. This comes before the files change, so that no reader continues
     /// past the end, or into the records that have taken their ids.
     fn hide_rolled_back(&self) {
-        let after = self.state.timelines.rolled_back_to(self.segments.timelines.current());
-        let kept = after.map_or(u64::MAX, |after| after.saturating_add(1));
-        self.segments.publish(self.segments.bounds().1.min(kept).min(self.at.next));
+        let last_kept = self.state.timelines.rolled_back_to(self.segments.timelines.current());
+        let kept_end = last_kept.map_or(u64::MAX, |last_kept| last_kept.saturating_add(1));
+        self.segments.publish(self.segments.bounds().1.min(kept_end).min(self.at.next));
     }
 
-    /// Makes the records visible that have reached their requested durability level. `before` is the status of `tail`
+    /// Makes the records visible that have reached their requested durability level. `status_before` is the status of `tail`
     /// from before they were read.
-    fn publish(&mut self, before: TailStatus) -> Result<(), Error> {
+    fn publish(&mut self, status_before: TailStatus) -> Result<(), Error> {
         // After a rollback, the earlier status refers to other records with the same ids.
         let has_forked = self.state.timelines.current() != self.segments.timelines.current();
-        let mut status = if has_forked { TailStatus::read(&self.segments.disk) } else { before };
-        status.tail = status.tail.filter(|tail| self.is_of(tail));
+        let mut status = if has_forked { TailStatus::read(&self.segments.disk) } else { status_before };
+        status.tail = status.tail.filter(|tail| self.is_same_log(tail));
         let segments = &self.segments;
-        let found = self.at.next;
+        let scanned_end = self.at.next;
         let durable_seq = status.tail.map_or(0, |tail| tail.durable_seq);
-        let reached = self.read_limit.readable_end(status, found, |_| sync_after(segments, durable_seq));
-        let next = reached.clone().unwrap_or(status.confirmed()).max(segments.bounds().1).min(found);
+        let readable_end =
+            self.read_limit.readable_end(status, scanned_end, |_| sync_after(segments, durable_seq));
+        let next =
+            readable_end.clone().unwrap_or(status.confirmed()).max(segments.bounds().1).min(scanned_end);
 
         segments.timelines.put(&self.state.timelines);
         segments.publish_skips(&self.state.skips);
         segments.publish(next);
         segments.trim(self.state.first);
         segments.drop_before(self.state.first);
-        self.has_unconfirmed = next < found && status.tail.is_some_and(|tail| tail.has_failed);
-        reached?;
-        let is_all_read = |tail: Tail| tail.next <= found || !self.is_of(&tail);
-        self.status = before.tail.is_some_and(is_all_read).then_some(before);
+        self.has_unconfirmed = next < scanned_end && status.tail.is_some_and(|tail| tail.has_failed);
+        readable_end?;
+        let is_all_read = |tail: Tail| tail.next <= scanned_end || !self.is_same_log(&tail);
+        self.status = status_before.tail.is_some_and(is_all_read).then_some(status_before);
         Ok(())
     }
 
     /// Rescans the log from scratch. Readers keep the files that they are using.
     fn rescan(&mut self) -> Result<(), Error> {
-        let found = recover::find_beside_writer(&self.segments.disk, &self.segments.parameters)?;
-        self.segment = found.slots.last().and_then(|slot| slot.get()).cloned();
-        self.at = found.at;
-        self.state = found.state;
+        let scanned_log = recover::find_beside_writer(&self.segments.disk, &self.segments.parameters)?;
+        self.segment = scanned_log.slots.last().and_then(|slot| slot.get()).cloned();
+        self.at = scanned_log.at;
+        self.state = scanned_log.state;
         if self.at.next < self.segments.bounds().1 {
             self.begin_timeline();
         }
         self.hide_rolled_back();
-        self.segments.replace(found.slots);
+        self.segments.replace(scanned_log.slots);
         Ok(())
     }
 }

@@ -88,11 +88,11 @@ fn copy_log(from: &Disk, to: &Path) -> Result<BackedUp, Error> {
     loop {
         tries += 1;
         // Each of these steps may need a file that a trim removes at the same moment.
-        let copied = first_of(from).and_then(|first| {
+        let copied = first_id_of(from).and_then(|first| {
             let copied = copy_once(from, &to)?;
             // If the log was trimmed meanwhile, corruption in the copy may come from a file that was being recycled.
-            let counts = copied.findings.is_sound() || tries >= TRIES_MAX || first_of(from)? == first;
-            Ok(counts.then_some(copied))
+            let is_accepted = copied.findings.is_sound() || tries >= TRIES_MAX || first_id_of(from)? == first;
+            Ok(is_accepted.then_some(copied))
         });
 
         match copied {
@@ -113,12 +113,15 @@ fn copy_log(from: &Disk, to: &Path) -> Result<BackedUp, Error> {
 /// Returns true if a path is inside a directory. The path need not exist yet.
 fn is_inside(path: &Path, dir: &Path) -> bool {
     let (Ok(path), Ok(dir)) = (std::path::absolute(path), dir.canonicalize()) else { return false };
-    let there =
-        path.ancestors().find_map(|ancestor| ancestor.canonicalize().ok().map(|real| (ancestor, real)));
-    there.is_some_and(|(ancestor, real)| real.starts_with(&dir) && !(real == dir && ancestor == path))
+    let existing_ancestor = path
+        .ancestors()
+        .find_map(|ancestor| ancestor.canonicalize().ok().map(|real_path| (ancestor, real_path)));
+    existing_ancestor.is_some_and(|(ancestor, real_path)| {
+        real_path.starts_with(&dir) && !(real_path == dir && ancestor == path)
+    })
 }
 
-fn first_of(disk: &Disk) -> Result<u64, Error> {
+fn first_id_of(disk: &Disk) -> Result<u64, Error> {
     let reader = Reader::open_on(disk)?;
     Ok(reader.segments.bounds().0)
 }

@@ -18,8 +18,9 @@ use crate::read::read_only::{open_dir, read_parameters};
 use crate::tail_file::TailStatus;
 use crate::{format1, format2};
 
-/// How many rechecks must repeat a finding beside a writer. A race that fakes one has ended when the next pass begins.
-/// The second recheck covers two different races at the same file, such as its creation and its removal.
+/// How many further passes must repeat a finding while a writer is running. A race with the writer can cause a false
+/// finding, but has ended when the next pass begins. The second recheck covers two different races at the same file,
+/// such as its creation and its removal.
 const RECHECKS: usize = 2;
 
 /// Checks the integrity of the whole log in a directory. Reads bypass the page cache where the operating system allows
@@ -80,14 +81,14 @@ pub(super) fn check_with(
     parameters: &Parameters,
     watch: &mut dyn FnMut(CheckProgress) -> Result<(), Error>,
 ) -> Result<Findings, Error> {
-    let before = TailStatus::read(disk);
+    let status_before = TailStatus::read(disk);
     let mut audit = Audit::new(watch);
     audit_log(disk, parameters, &mut audit)?;
 
-    if before.has_live_writer || TailStatus::read(disk) != before {
+    if status_before.has_live_writer || TailStatus::read(disk) != status_before {
         for _ in 0..RECHECKS {
             if audit.findings.list.iter().any(|finding| finding.kind != FindingKind::KnownGap) {
-                audit.recheck(|again| audit_log(disk, parameters, again))?;
+                audit.recheck(|next_pass| audit_log(disk, parameters, next_pass))?;
             }
         }
     }
@@ -140,6 +141,7 @@ struct PositionFile {
     name: ConsumerName,
     /// `None` if the file contains no valid position.
     position: Option<Position>,
+    /// One of the file's two copies of the position (its *slots*) is corrupt.
     is_half_damaged: bool,
 }
 
@@ -164,11 +166,11 @@ fn read_position_files(disk: &Disk) -> Result<Vec<PositionFile>, Error> {
 fn audit_positions(files: &[PositionFile], audit: &mut Audit<'_>) {
     let last = audit.next.saturating_sub(1);
     for file in files {
-        let in_log = audit.positions.get(&file.name).map_or(0, |position| position.generation);
+        let generation_in_log = audit.positions.get(&file.name).map_or(0, |position| position.generation);
         // A rollback does not rewrite the files: its timeline sets their positions back.
         let what = match file.position.map(|position| position.rebased(&audit.timelines)) {
             // A newer position in the log supersedes this one, which may refer to records that were rolled back since.
-            Some(position) if position.generation < in_log => continue,
+            Some(position) if position.generation < generation_in_log => continue,
             None => "it contains no valid position: the consumer resumes at the position stored in the log"
                 .to_owned(),
             Some(Position { transid, .. }) if transid > last => {
@@ -246,9 +248,9 @@ impl Log {
         let began = clock.monotonic();
         let mut pace = |progress: CheckProgress| {
             self.reader().ensure_open()?;
-            let due =
+            let target_elapsed =
                 scrub.bytes_per_second_max.map_or(Duration::ZERO, |rate| time_for(progress.bytes_done, rate));
-            scrub.stop.pause(due.saturating_sub(clock.monotonic().saturating_sub(began)))
+            scrub.stop.pause(target_elapsed.saturating_sub(clock.monotonic().saturating_sub(began)))
         };
         self.reader().while_open(|| check_watched(self.disk(), &mut pace))
     }

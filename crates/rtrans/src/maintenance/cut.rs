@@ -1,7 +1,10 @@
 //! Support for physical replication: keeping a copy of a log's files elsewhere, such as in a bucket.
 //!
 //! Data files are append-only, and each begins with a snapshot of the log's state. So the parameters, the durable bytes
-//! of the data files and a `tail` form a crash-consistent copy of the log.
+//! of the data files and the file `tail`, which says where the log ends, form a crash-consistent copy of the log. A
+//! *cut* describes these at one point in time.
+//!
+//! A restored log may have *absent* data files, which have only a stub on the local disk until they are read.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -57,12 +60,12 @@ impl Log {
     pub fn cut(&self, from: u64) -> Result<Cut, Error> {
         let set = files_of(self.reader())?;
         let commit = &self.inner.commit;
-        let durable = |store: &Store| {
+        let snapshot_if_durable = |store: &Store| {
             let tail = store.tail();
             (tail.durable_seq == set.batches_written()).then(|| (tail, set.slots()))
         };
         let (tail, slots) = match commit.inspect_store(|store| durable(store))? {
-            Some(durable) => durable,
+            Some(snapshot) => snapshot,
             None => commit.with_store(|store| store.sync().map(|()| (store.tail(), set.slots())))?,
         };
         let tail = Tail { next: tail.durable_next, pid: 0, is_clean: true, ..tail };
@@ -72,7 +75,7 @@ impl Log {
             let written = match slots.get(index + 1) {
                 None => Some((tail.position, set.bytes_of(slot)?)),
                 Some(_) if slot.header.number < from => None,
-                Some(later) => set.written(slot, later.header.first)?,
+                Some(next_slot) => set.written(slot, next_slot.header.first)?,
             };
             let number = slot.header.number;
             let head = slot.header.encode().to_vec();

@@ -1,5 +1,5 @@
-//! Ids without a record: those before the start of a log that continues another log, and those of corrupt records that
-//! were marked as lost.
+//! Two ways to tell an open log that some ids have no record. `begin_at` starts a new log at a later id, so that it can
+//! continue another log. `give_up` accepts the loss of corrupt records.
 
 use crate::control::Control;
 use crate::error::Error;

@@ -127,14 +127,14 @@ fn append(
 ) -> Result<(), Error> {
     let mut timeline = 0;
     let mut bytes = 0usize;
-    let begin = |timeline| {
+    let new_batch = |timeline| {
         let batch = Batch::new().level(Level::Os);
         if timeline > 0 { batch.timeline(timeline) } else { batch }
     };
     let mut batch = begin(timeline);
     for record in records.records() {
-        if let Some(found) = existing.next().transpose()? {
-            if (found.type_no, found.bytes.as_slice()) != (record.type_no, record.bytes) {
+        if let Some(existing_record) = existing.next().transpose()? {
+            if (existing_record.type_no, existing_record.bytes.as_slice()) != (record.type_no, record.bytes) {
                 return Err(diverged_error());
             }
             imported.found += 1;

@@ -1,5 +1,6 @@
-//! Reconciles a log with another history of the same records: copying the log aside, rewinding it, skipping ids, and
-//! appending replicated records with their original timestamps and keys.
+//! The steps with which recovery reconciles a log with another history of the same records, as after a failover or a
+//! restore: copying the log aside, rewinding it, skipping ids, and appending replicated records with their original
+//! timestamps and idempotency keys.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -34,7 +35,7 @@ impl Log {
     pub fn copy_from(&self, first: TransId, to: &Disk, dir: &Path) -> Result<(), Error> {
         let set = files_of(self.reader())?;
         let slots = set.slots();
-        let earlier = slots.partition_point(|slot| slot.header.first <= first.get()).saturating_sub(1);
+        let stub_count = slots.partition_point(|slot| slot.header.first <= first.get()).saturating_sub(1);
         let mut paths = vec![PathBuf::from(METADATA)];
         paths.extend(positions::list(self.disk())?.iter().map(positions::path_of));
         to.create_dir_all(&dir.join(positions::TRANSID))?;
@@ -43,7 +44,7 @@ impl Log {
         for (index, slot) in slots.iter().enumerate() {
             let target = dir.join(set.path_of(slot));
             to.create_dir_all(target.parent().unwrap_or(dir))?;
-            if index < earlier {
+            if index < stub_count {
                 to.publish_file(&target, &stand_in(&slot.header.encode(), set.bytes_of(slot)?))?;
             } else {
                 set.fetch(slot)?;

@@ -1,4 +1,8 @@
-//! Repair: plans an action for each finding of an integrity check, and executes the plan.
+//! Repairs a log that no process is writing. An integrity check reports *findings*, `plan_repair` chooses an action for
+//! each, and `repair` executes the plan once the caller has reviewed it.
+//!
+//! In the public names, to *mend* is to repair, and to *give up* records is to mark them as lost. The *parameters* are
+//! the layout settings of the log, which are stored in the file `metadata`.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -192,8 +196,8 @@ pub fn repair(dir: impl AsRef<Path>, plan: &Plan) -> Result<Repaired, Error> {
 /// Like [`repair`], for the log at the root of a disk.
 pub fn repair_on(disk: &Disk, clock: &Clock, plan: &Plan) -> Result<Repaired, Error> {
     let lock = ownership::lock(disk)?;
-    let now = plan_on(disk, &check_on(disk)?)?;
-    if plan.actions.iter().any(|action| !now.actions.contains(action)) {
+    let current_plan = plan_on(disk, &check_on(disk)?)?;
+    if plan.actions.iter().any(|action| !current_plan.actions.contains(action)) {
         return Err(Error::Unsupported {
             what: "the log has changed since this repair was planned",
             instead: "plan the repair again, and review it",
@@ -201,7 +205,7 @@ pub fn repair_on(disk: &Disk, clock: &Clock, plan: &Plan) -> Result<Repaired, Er
     }
 
     for action in &plan.actions {
-        before_opening(disk, action)?;
+        execute_before_open(disk, action)?;
     }
     // Opening the log takes the lock again.
     drop(lock);
@@ -210,7 +214,7 @@ pub fn repair_on(disk: &Disk, clock: &Clock, plan: &Plan) -> Result<Repaired, Er
     if !plan.actions.is_empty() && parameters.validate().is_ok() {
         let log = Log::open_on(disk, clock, Options { create: Create::Never, ..Options::default() })?;
         for action in &plan.actions {
-            while_open(&log, action)?;
+            execute_on_open_log(&log, action)?;
         }
         log.close()?;
     }
@@ -223,7 +227,7 @@ pub fn repair_on(disk: &Disk, clock: &Clock, plan: &Plan) -> Result<Repaired, Er
     Ok(Repaired { actions: plan.actions.clone(), findings: check_on(disk)? })
 }
 
-fn before_opening(disk: &Disk, action: &Action) -> Result<(), Error> {
+fn execute_before_open(disk: &Disk, action: &Action) -> Result<(), Error> {
     match action {
         Action::RestoreParameters(parameters) => {
             let bytes = parameters.encode();
@@ -237,7 +241,7 @@ fn before_opening(disk: &Disk, action: &Action) -> Result<(), Error> {
 
 /// Executes the part of a step that needs an open log. Opening the log has already truncated the torn tail, and reset
 /// positions.
-fn while_open(log: &Log, action: &Action) -> Result<(), Error> {
+fn execute_on_open_log(log: &Log, action: &Action) -> Result<(), Error> {
     match action {
         Action::GiveUp { first, upto, .. } => {
             let lost = Control::Lost { first: *first, last: upto.saturating_sub(1) };
@@ -259,21 +263,22 @@ fn while_open(log: &Log, action: &Action) -> Result<(), Error> {
 /// record can be read with them.
 fn find_parameters(disk: &Disk) -> Result<Option<Parameters>, Error> {
     let Some(checksum) = format2::metadata_crc(disk)? else {
-        let is_lost = if_exists(disk.stat(Path::new(METADATA))).is_ok_and(|there| there.is_none());
+        let is_lost = if_exists(disk.stat(Path::new(METADATA))).is_ok_and(|stat| stat.is_none());
         // Compression is tried first: uncompressed data cannot be read as compressed data, but the reverse is
         // possible.
         for need_compress in [1, 0] {
-            let usual = Parameters { need_compress, ..Parameters::format_1() };
-            if is_lost && is_readable_with(disk, &usual)? {
-                return Ok(Some(usual));
+            let defaults = Parameters { need_compress, ..Parameters::format_1() };
+            if is_lost && is_readable_with(disk, &defaults)? {
+                return Ok(Some(defaults));
             }
         }
         return Ok(None);
     };
 
     let mut candidates = vec![Parameters::format_2(), Parameters::format_1()];
-    let found = disk.open_file(Path::new(METADATA)).and_then(|file| file.read_all(METADATA_BYTES as u64));
-    if let Ok(bytes) = found {
+    let stored_bytes =
+        disk.open_file(Path::new(METADATA)).and_then(|file| file.read_all(METADATA_BYTES as u64));
+    if let Ok(bytes) = stored_bytes {
         for bit in 0..bytes.len().saturating_mul(8) {
             let mut flipped = bytes.clone();
             if let Some(byte) = flipped.get_mut(bit / 8) {
@@ -285,24 +290,24 @@ fn find_parameters(disk: &Disk) -> Result<Option<Parameters>, Error> {
     }
     Ok(candidates
         .into_iter()
-        .chain(usual_parameters(disk)?)
+        .chain(common_parameters(disk)?)
         .find(|parameters| parameters.validate().is_ok() && parameters.checksum() == checksum))
 }
 
 /// Returns parameters of format 2 that differ from the defaults in one or two values: the length of the
 /// existing data files, any codec, and powers of two for the others.
-fn usual_parameters(disk: &Disk) -> Result<impl Iterator<Item = Parameters>, Error> {
+fn common_parameters(disk: &Disk) -> Result<impl Iterator<Item = Parameters>, Error> {
     let powers = |range: std::ops::Range<u32>| range.map(|power| 1u32 << power);
-    let usual = Parameters::format_2();
+    let defaults = Parameters::format_2();
     let lens = format2::lens(disk)?.into_iter().chain(powers(12..31).map(u64::from));
     Ok(lens.flat_map(move |max_size_data_file| {
         (0..=3).flat_map(move |need_compress| {
-            let one = Parameters { max_size_data_file, need_compress, ..usual };
-            let blocks = powers(3..21).map(move |data_blk_size| Parameters { data_blk_size, ..one });
+            let base = Parameters { max_size_data_file, need_compress, ..defaults };
+            let blocks = powers(3..21).map(move |data_blk_size| Parameters { data_blk_size, ..base });
             let dirs =
-                (1..=1024).map(move |index_file_num_per_dir| Parameters { index_file_num_per_dir, ..one });
+                (1..=1024).map(move |index_file_num_per_dir| Parameters { index_file_num_per_dir, ..base });
             let counts =
-                powers(0..29).map(move |index_num_per_file| Parameters { index_num_per_file, ..one });
+                powers(0..29).map(move |index_num_per_file| Parameters { index_num_per_file, ..base });
             blocks.chain(dirs).chain(counts)
         })
     }))

@@ -1,4 +1,5 @@
-//! Followers and fencing, for programs that replicate a log.
+//! The calls for programs that replicate a log. A *follower* is a replica, which only its replicator may append to. An
+//! *epoch* is a fencing token here: the log rejects batches from a writer with a lower one.
 
 use std::path::Path;
 
@@ -50,9 +51,9 @@ impl Log {
     pub fn fence(&self, epoch: u64) -> Result<(), Error> {
         self.ensure_controls_supported()?;
         self.inner.commit.without_appends(|store| {
-            let found = store.state().epoch;
-            if found > epoch {
-                return Err(Error::Fenced { epoch: found });
+            let current_epoch = store.state().epoch;
+            if current_epoch > epoch {
+                return Err(Error::Fenced { epoch: current_epoch });
             }
             store.commit_control(Control::Epoch(epoch))
         })

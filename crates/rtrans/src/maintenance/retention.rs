@@ -1,4 +1,5 @@
-//! Removal of records by trims, retention and rollbacks, and the guards against it: finalized records.
+//! Removes records from a log. A *trim* removes the oldest ones, and a retention policy decides how many. A *rollback*
+//! removes the newest ones, unless they are *finalized*: declared permanent by the caller.
 
 use std::time::Duration;
 
@@ -113,13 +114,13 @@ impl Log {
                 self.reader().segments.with_skips(|skips| skips.start_of_last(first..next, records_max));
         }
         if let Some(age_max) = policy.age_max {
-            let since = self.inner.commit.clock.wall().checked_sub(age_max);
-            if let Some(since) = since {
-                keep_from = keep_from.max(self.seek_time(since)?.map_or(next, TransId::get));
+            let cutoff = self.inner.commit.clock.wall().checked_sub(age_max);
+            if let Some(cutoff) = cutoff {
+                keep_from = keep_from.max(self.seek_time(cutoff)?.map_or(next, TransId::get));
             }
         }
         if let Some(bytes_max) = policy.bytes_max {
-            keep_from = keep_from.max(self.first_within(bytes_max)?);
+            keep_from = keep_from.max(self.first_id_within_size(bytes_max)?);
         }
 
         if policy.consumers == Consumers::Protect {
@@ -147,6 +148,8 @@ impl Log {
     }
 
     fn trim(&self, mut first: TransId, consumers: Consumers) -> Result<Trimmed, Error> {
+        // The inner `Result` carries a failure to read the position files past `with_store`, which handles errors of
+        // the log's own files.
         let trimmed = self.inner.commit.with_store(|store| {
             // A consumer may have been opened or rewound since the caller chose `first`.
             if consumers == Consumers::Protect {
@@ -187,7 +190,7 @@ impl Log {
     }
 
     /// Returns the first record of the last files that together have at most `bytes_max` bytes.
-    fn first_within(&self, bytes_max: u64) -> Result<u64, Error> {
+    fn first_id_within_size(&self, bytes_max: u64) -> Result<u64, Error> {
         let Segments::Format2(set) = &self.reader().segments else {
             return Err(Error::Unsupported {
                 what: "retention by size needs format 2",

@@ -1,4 +1,9 @@
-//! Updates the ingestion progress and the labels of a log's [sources](crate::Sources), without an append.
+//! Updates what a log knows about its [sources](crate::Sources), without an append.
+//!
+//! A *source* is an input, such as a file, whose progress the log stores so that an interrupted load can resume. A
+//! *span*
+//! says which records of a source were appended under which ids. A *label* is opaque bytes that the caller stores with
+//! a source.
 
 use crate::control::Control;
 use crate::error::Error;

@@ -1,4 +1,7 @@
 //! `Consumer`: a named reader with a durable position, like a Kafka consumer with its committed offset.
+//!
+//! A `Follow` iterator reads the records, and a `PositionTracker` commits the position. A position is stored in the log
+//! or in the consumer's own file. Each write raises its *generation*, a version number, and the higher one wins.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -110,7 +113,7 @@ impl Reader {
         let is_new = position == Position::default() || position.is_removed;
         position.is_removed = false;
         let from = match TransId::new(position.transid) {
-            Some(done) => done.next(),
+            Some(last_processed) => last_processed.next(),
             None if is_new => self.first_id(),
             // If a forced trim has since passed the consumer's start id, its first read reports that.
             None => start_ids::read(disk, &name)?.min(self.first_id()),
@@ -169,10 +172,10 @@ impl Reader {
 
         let lock = self.lock_name(&name)?;
         let in_file = self.with_name_lock(&lock, || positions::read_durably(disk, &name))?;
-        let (known, _) = stored_position(self, &name, in_file)?;
+        let (current_position, _) = stored_position(self, &name, in_file)?;
         self.with_name_lock(&lock, || {
-            let generation = known.generation.saturating_add(1);
-            positions::write(disk, &name, Position { generation, is_removed: true, ..known })?;
+            let generation = current_position.generation.saturating_add(1);
+            positions::write(disk, &name, Position { generation, is_removed: true, ..current_position })?;
             roles::forget(disk, &name)?;
             Ok(true)
         })
@@ -273,8 +276,8 @@ impl Consumer {
                 Err(error) if records.is_empty() => {
                     // The caller learns of the rollback here, so its next commits refer to the log after the
                     // rollback.
-                    let left = self.follow.position().map_or(0, |next| next.get() - 1);
-                    self.tracker.returned_id = self.tracker.returned_id.min(left);
+                    let last_kept = self.follow.position().map_or(0, |next| next.get() - 1);
+                    self.tracker.returned_id = self.tracker.returned_id.min(last_kept);
                     self.tracker.returned_timeline = self.follow.timeline();
                     return Err(error);
                 }
@@ -322,9 +325,9 @@ impl Consumer {
     /// position before the first remaining record.
     pub fn reset(&mut self, id: Option<TransId>) -> Result<(), Error> {
         self.wait_for_pending_write();
-        let set = self.tracker.reset(id);
+        let result = self.tracker.reset(id);
         self.reposition();
-        set
+        result
     }
 
     /// Like [`Consumer::reset`], but does not block its thread. If the future is dropped before it is ready, the
@@ -386,11 +389,11 @@ impl Consumer {
             let result = write(&mut tracker);
             WriteOutcome { tracker, result }
         };
-        let written = match &self.worker {
+        let outcome = match &self.worker {
             Some(worker) => self.pending_write.insert(BlockingTask::start(worker, work)).await,
             None => work(),
         };
-        self.apply_write(written)
+        self.apply_write(outcome)
     }
 
     /// Starts an async call: creates the worker, and awaits the write of an earlier future that was dropped.
@@ -399,9 +402,9 @@ impl Consumer {
             self.worker.get_or_insert_with(blocking_task::worker);
         }
         if let Some(pending_write) = &mut self.pending_write {
-            let written = pending_write.await;
+            let outcome = pending_write.await;
             // The future that wanted this result was dropped.
-            drop(self.apply_write(written));
+            drop(self.apply_write(outcome));
         }
     }
 
@@ -413,11 +416,11 @@ impl Consumer {
         }
     }
 
-    fn apply_write(&mut self, written: WriteOutcome) -> Result<(), Error> {
-        self.tracker = written.tracker;
+    fn apply_write(&mut self, outcome: WriteOutcome) -> Result<(), Error> {
+        self.tracker = outcome.tracker;
         self.pending_write = None;
         self.reposition();
-        written.result
+        outcome.result
     }
 }
 
@@ -487,11 +490,11 @@ fn stored_position(
     name: &ConsumerName,
     in_file: Option<Position>,
 ) -> Result<(Position, u64), Error> {
-    let later =
+    let newest_position =
         reader.with_state(|state| positions::later(in_file, state.positions.get(name).copied(), state))?;
-    let stored_id = in_file.filter(|in_file| in_file.generation == later.generation);
-    if later.is_removed {
-        return Ok((Position { transid: 0, ..later }, 0));
+    let stored_id = in_file.filter(|in_file| in_file.generation == newest_position.generation);
+    if newest_position.is_removed {
+        return Ok((Position { transid: 0, ..newest_position }, 0));
     }
-    Ok((later, stored_id.map_or(later.transid, |stored_id| stored_id.transid)))
+    Ok((newest_position, stored_id.map_or(newest_position.transid, |stored_id| stored_id.transid)))
 }

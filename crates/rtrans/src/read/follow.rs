@@ -45,8 +45,8 @@ use crate::timelines::Timelines;
 /// ```
 pub struct Follow {
     reader: Reader,
-    /// Passes skipped ids only together with the record after them, so that a rollback of nothing but those ids is no
-    /// error.
+    /// The id at which reading continues. It moves past skipped ids only when the record after them is returned, so
+    /// that a rollback which removes only skipped ids is not reported as an error.
     next: u64,
     /// The timelines at the last read. If the log has a later one, some of the returned records may have been
     /// rolled back.
@@ -64,6 +64,7 @@ pub struct Follow {
     is_stopped: Arc<AtomicBool>,
 }
 
+/// The callback of [`Follow::next_announced`], if there is one.
 type Announce<'a> = Option<&'a mut dyn FnMut(usize)>;
 
 /// Which records a read can see.
@@ -149,18 +150,18 @@ impl Follow {
         timeout: Duration,
         mut announce: Announce<'_>,
     ) -> Result<Option<Record>, Error> {
-        let mut left = timeout;
+        let mut time_left = timeout;
         loop {
             if let Some(record) = self.try_next_announced(Visibility::Appended, &mut announce)? {
                 return Ok(Some(record));
             }
-            if left.is_zero() || self.is_stopped.load(Ordering::Acquire) {
+            if time_left.is_zero() || self.is_stopped.load(Ordering::Acquire) {
                 return Ok(None);
             }
             let mut watch = self.watch.take();
-            let waited = self.reader.wait(&mut watch, left, || self.has_update());
+            let waited = self.reader.wait(&mut watch, time_left, || self.has_update());
             self.watch = watch;
-            left = left.saturating_sub(waited?);
+            time_left = time_left.saturating_sub(waited?);
         }
     }
 
@@ -213,7 +214,7 @@ impl Follow {
     }
 
     /// Converts an error into an item of the iterator. A permanent error ends the iteration.
-    fn item_of(&mut self, error: Error) -> Option<Result<Record, Error>> {
+    fn item_for_error(&mut self, error: Error) -> Option<Result<Record, Error>> {
         let is_closed = matches!(error, Error::Closed);
         self.is_finished = is_closed || error.is_fatal();
         // A program that stops its iterator and then closes the log expects no error.
@@ -247,42 +248,42 @@ impl Follow {
             return Err(error);
         }
         self.check_rollback()?;
-        if let Some(record) = self.take_read() {
+        if let Some(record) = self.take_buffered() {
             return Ok(Some(record));
         }
 
-        if visibility == Visibility::Appended && unread(&self.reader, self.next).is_empty() {
+        if visibility == Visibility::Appended && unread_ids(&self.reader, self.next).is_empty() {
             self.reader.refresh()?;
             self.check_rollback()?;
         }
         if let Some(announce) = announce {
             self.records = None;
-            let next = unread(&self.reader, self.next).next().and_then(TransId::new);
+            let next = unread_ids(&self.reader, self.next).next().and_then(TransId::new);
             let Some(next) = next else { return Ok(None) };
             announce(self.reader.peek(next).map_or(0, |record| record.len).max(RUN_BYTES));
             self.check_rollback()?;
         }
 
-        let mut read = self.read_batch();
+        let mut batch = self.read_batch();
         let is_worth_retry = |error: &Error| match self.reader.commit() {
             // The writer has published its changes, so there is no need to wait for its round.
             Some(_) => matches!(error, Error::Corrupt(_) | Error::Io(_)),
             None => self.reader.refresh_for_retry(error),
         };
-        if read.as_ref().is_err_and(is_worth_retry) {
+        if batch.as_ref().is_err_and(is_worth_retry) {
             self.check_rollback()?;
-            read = self.read_batch();
+            batch = self.read_batch();
             // Corrupt records are skipped only after a second read has confirmed the corruption.
-            if let Err(error @ Error::Corrupt(_)) = &read {
-                self.next = id_after(error, unread(&self.reader, self.next).start);
+            if let Err(error @ Error::Corrupt(_)) = &batch {
+                self.next = id_after(error, unread_ids(&self.reader, self.next).start);
             }
         }
-        self.records = read?.map(IntoIterator::into_iter);
-        Ok(self.take_read())
+        self.records = batch?.map(IntoIterator::into_iter);
+        Ok(self.take_buffered())
     }
 
     /// Returns the next buffered record.
-    fn take_read(&mut self) -> Option<Record> {
+    fn take_buffered(&mut self) -> Option<Record> {
         let record = self.records.as_mut()?.next()?;
         self.next = record.id.get().saturating_add(1);
         Some(record)
@@ -290,7 +291,7 @@ impl Follow {
 
     /// Reads a batch from the next record on. Returns `None` at the end of the log.
     fn read_batch(&mut self) -> Result<Option<RecordBatch>, Error> {
-        let ids = unread(&self.reader, self.next);
+        let ids = unread_ids(&self.reader, self.next);
         if let Err(error) = self.reader.ensure_not_trimmed(ids.start) {
             self.next = id_after(&error, self.next);
             return Err(error);
@@ -322,14 +323,14 @@ impl Follow {
 }
 
 /// Returns the ids from the first one at or after `id` that is not skipped, to the end of the log.
-fn unread(reader: &Reader, id: u64) -> Range<u64> {
+fn unread_ids(reader: &Reader, id: u64) -> Range<u64> {
     let end = reader.segments.bounds().1;
     reader.segments.with_skips(|skips| skips.first_from(id))..end
 }
 
 /// Returns true if the log has a record from `id` on, or has left `timeline`.
 fn has_moved(reader: &Reader, id: u64, timeline: u64) -> bool {
-    !unread(reader, id).is_empty() || reader.segments.timelines().current() != timeline
+    !unread_ids(reader, id).is_empty() || reader.segments.timelines().current() != timeline
 }
 
 impl fmt::Debug for Follow {
@@ -350,7 +351,7 @@ impl Iterator for Follow {
                 Ok(Some(record)) => return Some(Ok(record)),
                 Ok(None) if self.is_stopped.load(Ordering::Acquire) => break,
                 Ok(None) => {}
-                Err(error) => return self.item_of(error),
+                Err(error) => return self.item_for_error(error),
             }
         }
         None
@@ -369,7 +370,7 @@ impl futures_core::Stream for Follow {
         }
         Poll::Ready(match ready!(follow.poll_record(context)) {
             Ok(record) => record.map(Ok),
-            Err(error) => follow.item_of(error),
+            Err(error) => follow.item_for_error(error),
         })
     }
 }

@@ -1,4 +1,6 @@
-//! Consumer roles and the timeline history. A program needs both before it combines a log with data derived from it.
+//! What a program must know before it combines a log with data derived from it, such as sealed chunks. *Roles* say
+//! which consumer's position marks the end of the derived data. The *timeline history* shows whether a rollback has
+//! given the ids in that data to other records.
 
 use super::consumer::ConsumerStatus;
 use super::reader::Reader;

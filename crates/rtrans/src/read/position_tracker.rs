@@ -1,5 +1,10 @@
 //! `PositionTracker`: holds the committed position of an open consumer, and performs every write of it. It is separate
 //! from the consumer's iterator, so that a worker thread can do the blocking writes for a future.
+//!
+//! In the writer's process a position is written by a *round*, one group commit of the log. Other processes write it to
+//! the consumer's own file. Each write raises the position's *generation*, a version number. The *start id* is the
+//! first
+//! record that a consumer without a commit should read.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -48,21 +53,21 @@ impl PositionTracker {
         let has_begun =
             next > Some(self.reader.first_id()) || self.returned_id > 0 || self.position.transid > 0;
         // A failure does not keep the consumer from reading. Its next commit reports the cause.
-        drop(if has_begun { self.set(self.id()) } else { self.begin() });
+        drop(if has_begun { self.set(self.id()) } else { self.reset_to_start() });
     }
 
     /// Sets the position before the first record that is left, durably.
-    fn begin(&mut self) -> Result<(), Error> {
+    fn reset_to_start(&mut self) -> Result<(), Error> {
         // The start id is written first, so that no crash leaves a position without one.
         let first = self.store_start_id();
-        let set = self.set(None);
+        let result = self.set(None);
         // Retention waits for the consumer only from now on, so a trim may have moved the first id meanwhile.
-        let is_same = self.reader.refresh().is_err() || self.reader.first_id() == first;
-        let first = if is_same { first } else { self.store_start_id() };
-        if set.is_ok() || !self.is_registered {
+        let is_first_unchanged = self.reader.refresh().is_err() || self.reader.first_id() == first;
+        let first = if is_first_unchanged { first } else { self.store_start_id() };
+        if result.is_ok() || !self.is_registered {
             self.restart_at = Some(first);
         }
-        set
+        result
     }
 
     /// Sets the position durably, and makes reading continue after it. `None` is before the first record that is left.
@@ -71,7 +76,7 @@ impl PositionTracker {
         self.returned_timeline = 0;
         match id {
             Some(id) => self.set(Some(id)).inspect(|()| self.restart_at = Some(id.next())),
-            None => self.begin(),
+            None => self.reset_to_start(),
         }
     }
 
@@ -175,8 +180,10 @@ impl PositionTracker {
         let has_failed = |queued: &QueuedEntry| {
             queued.round.outcome.get().is_some_and(|outcome| outcome.result_for(queued.needed).is_err())
         };
-        while let Some((_, before)) = self.pending_commits.pop_back_if(|(queued, _)| has_failed(queued)) {
-            self.position = Position { generation: self.position.generation, ..before };
+        while let Some((_, previous_position)) =
+            self.pending_commits.pop_back_if(|(queued, _)| has_failed(queued))
+        {
+            self.position = Position { generation: self.position.generation, ..previous_position };
         }
         while self.pending_commits.pop_front_if(|(queued, _)| queued.round.outcome.get().is_some()).is_some()
         {

@@ -1,5 +1,6 @@
-//! `ReadOnlyLog`: a log that another process may be writing. It finds new records in the files alone, and the
-//! writer does not notice its readers.
+//! `ReadOnlyLog`: the state behind a `Reader` of a log that another process may be writing. It finds new records in the
+//! files alone, so the writer does not notice its readers. To wait for records, it has the operating system *watch* the
+//! small file `tail`, in which the writer reports its progress.
 
 use std::collections::HashMap;
 use std::io::ErrorKind;
@@ -72,7 +73,7 @@ impl ReadOnlyLog {
             self.checked_at.store(now, Ordering::Relaxed);
         }
         match (&self.segments, &self.tail_reader) {
-            (Segments::Format1(one), _) => one.refresh(),
+            (Segments::Format1(format1_set), _) => format1_set.refresh(),
             (_, Some(tail_reader)) => tail_reader.lock().unwrap_or_else(PoisonError::into_inner).refresh(),
             (_, None) => Ok(()),
         }
@@ -96,14 +97,14 @@ impl ReadOnlyLog {
         is_ready: impl Fn() -> bool,
     ) -> Result<Duration, Error> {
         let timeout = timeout.min(WAIT_MAX);
-        let watching = if let Some(watching) = watch {
+        let active_watch = if let Some(active_watch) = watch {
             // An existing watch reports every write since the caller's last check.
-            watching
+            active_watch
         } else {
             // A new watch misses earlier writes, so the files are checked once more.
-            let watching = watch.insert(self.watch()?);
+            let active_watch = watch.insert(self.watch()?);
             self.refresh()?;
-            watching
+            active_watch
         };
         if is_ready() {
             return Ok(Duration::ZERO);
@@ -111,7 +112,7 @@ impl ReadOnlyLog {
 
         let clock = Clock::system();
         let began = clock.monotonic();
-        if watching.wait(timeout)? {
+        if active_watch.wait(timeout)? {
             return Ok(clock.monotonic().saturating_sub(began));
         }
 

@@ -1,4 +1,8 @@
 //! `Reader`: every way to read a log, in the writer's process and in others.
+//!
+//! A *ticket* is the handle of an asynchronous append, which is *pending* until a group commit has written it. To
+//! *refresh* is to make the latest appends visible. *Trimmed* records were removed from the start of the log, *lost*
+//! ones are corrupt, and *skipped* ids never had a record.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -185,12 +189,12 @@ impl Reader {
         TransId::new(end.saturating_sub(1)).filter(|_| first < end)
     }
 
-    /// Converts the last record that a conditional append expects into the last id that it expects, which is higher if
-    /// skipped ids follow that record. 0 stands for a log without records.
+    /// Returns the last id that a conditional append must find, if its caller expects `last` as the last record. That
+    /// is the last of the skipped ids that follow the record, or else `last`. 0 stands for a log without records.
     pub(crate) fn with_following_skip(&self, last: u64) -> u64 {
-        let after = if last == 0 { self.segments.bounds().0 } else { last.saturating_add(1) };
+        let following_id = if last == 0 { self.segments.bounds().0 } else { last.saturating_add(1) };
         self.segments
-            .with_skips(|skips| skips.containing(after).map_or(last, |ids| ids.end.saturating_sub(1)))
+            .with_skips(|skips| skips.containing(following_id).map_or(last, |ids| ids.end.saturating_sub(1)))
     }
 
     /// Makes all records appended so far, by any process, visible to this reader. Waits for pending tickets.
@@ -217,8 +221,8 @@ impl Reader {
         if id.get() >= self.segments.bounds().1 {
             self.refresh()?;
         }
-        match self.read_seen(id) {
-            Err(error) if self.refresh_for_retry(&error) => self.read_seen(id),
+        match self.read_without_refresh(id) {
+            Err(error) if self.refresh_for_retry(&error) => self.read_without_refresh(id),
             read => read,
         }
     }
@@ -237,7 +241,7 @@ impl Reader {
     }
 
     /// Reads a record, if it exists according to the last refresh.
-    fn read_seen(&self, id: TransId) -> Result<Option<Record>, Error> {
+    fn read_without_refresh(&self, id: TransId) -> Result<Option<Record>, Error> {
         self.while_open(|| {
             self.ensure_not_trimmed(id.get())?;
             if id.get() >= self.segments.bounds().1 || self.first_from(id) != id {
@@ -443,7 +447,7 @@ impl Reader {
 
     /// Locks the name of a consumer.
     pub(crate) fn lock_name(&self, name: &ConsumerName) -> Result<Arc<NameLock>, Error> {
-        let similar: Vec<_> = self.with_positions(|state| {
+        let colliding_names: Vec<_> = self.with_positions(|state| {
             let is_new = !state.positions.contains_key(name);
             let names = state.positions.keys();
             names
@@ -451,7 +455,9 @@ impl Reader {
                 .cloned()
                 .collect()
         })?;
-        self.names.take(self.segments.disk(), name, &similar).map_err(|error| self.explain(error))
+        self.names
+            .take(self.segments.disk(), name, &colliding_names)
+            .map_err(|error| self.shutdown_reason_or(error))
     }
 
     /// Writes the files of a consumer, unless the log was shut down. See [`NameLock::while_held`].
@@ -460,11 +466,11 @@ impl Reader {
         lock: &NameLock,
         write: impl FnOnce() -> Result<T, Error>,
     ) -> Result<T, Error> {
-        lock.while_held(write).map_err(|error| self.explain(error))
+        lock.while_held(write).map_err(|error| self.shutdown_reason_or(error))
     }
 
     /// If a shutdown has released the name locks, replaces `error` by the reason for the shutdown.
-    fn explain(&self, error: Error) -> Error {
+    fn shutdown_reason_or(&self, error: Error) -> Error {
         match self.commit() {
             Some(commit) if self.names.is_closed() => commit.shutdown.wait().clone(),
             _ => error,

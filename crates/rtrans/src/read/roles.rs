@@ -29,7 +29,7 @@ pub(crate) fn give(disk: &Disk, name: &ConsumerName, role: &ConsumerName) -> Res
     }
 }
 
-/// Returns the names that have a role.
+/// Returns the names of the consumers that have this role.
 pub(crate) fn names(disk: &Disk, role: &ConsumerName) -> Result<Vec<ConsumerName>, Error> {
     let dir = dir_of(role);
     disk.ensure_exact_name(&dir)?;

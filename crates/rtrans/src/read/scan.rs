@@ -1,6 +1,6 @@
 //! Iterators over records: in order, by type, backwards, and in batches. A corrupt record is returned as an error, and
-//! the iterator continues after it. Skipped ids are passed. If the iterator's `Log` is closed or fails, that error is the
-//! last item.
+//! the iterator continues after it. *Skipped* ids, which never had a record, cause no error. If the iterator's `Log` is
+//! closed or fails, that error is the last item.
 
 use std::fmt;
 use std::ops::Range;
@@ -73,20 +73,20 @@ impl Batches {
             return Some(self.ensure_open().and(Err(error)));
         }
 
-        let mut done = self.read_once(&mut read)?;
-        if done.as_ref().is_err_and(|error| self.reader.refresh_for_retry(error)) {
+        let mut result = self.read_once(&mut read)?;
+        if result.as_ref().is_err_and(|error| self.reader.refresh_for_retry(error)) {
             // The log may be shorter now.
             self.end = self.end.min(self.reader.segments.bounds().1);
-            done = self.read_once(&mut read)?;
+            result = self.read_once(&mut read)?;
         }
 
-        if let Err(error) = &done {
+        if let Err(error) = &result {
             self.next = id_after(error, self.next);
         }
-        Some(done)
+        Some(result)
     }
 
-    /// Calls `read` with the next ids that are not skipped, up to the skip after them.
+    /// Calls `read` with the next range of consecutive ids that contains no skipped id.
     fn read_once<T>(
         &mut self,
         read: impl FnOnce(&Reader, Range<u64>) -> Result<T, Error>,
@@ -160,12 +160,12 @@ pub struct Scan {
     records: Option<IntoRecords>,
     types: Vec<u32>,
     /// Records of these types that were already read.
-    found: SelectedRecords,
+    selected: SelectedRecords,
 }
 
 impl Scan {
     pub(crate) fn new(batches: Batches) -> Scan {
-        Scan { batches, records: None, types: Vec::new(), found: SelectedRecords::default() }
+        Scan { batches, records: None, types: Vec::new(), selected: SelectedRecords::default() }
     }
 
     /// Limits the scan to records of these types. Files without such records are skipped. If a file's index lists the
@@ -191,13 +191,15 @@ impl Scan {
 
     fn next_of_types(&mut self) -> Option<Result<Record, Error>> {
         loop {
-            if let Some(record) = self.found.next() {
-                return Some(self.batches.ensure_open().inspect_err(|_| self.found.clear()).map(|()| record));
+            if let Some(record) = self.selected.next() {
+                return Some(
+                    self.batches.ensure_open().inspect_err(|_| self.selected.clear()).map(|()| record),
+                );
             }
-            self.found.clear();
+            self.selected.clear();
             let types = &self.types;
-            let found = &mut self.found;
-            let select = |reader: &Reader, ids| reader.segments.select(types, ids, found);
+            let selected = &mut self.selected;
+            let select = |reader: &Reader, ids| reader.segments.select(types, ids, selected);
             match self.batches.read_with_retry(select)? {
                 Ok(next) => self.batches.next = next,
                 Err(error) => return Some(Err(error)),
@@ -258,9 +260,9 @@ impl Iterator for ScanRev {
             self.end = id.get();
             self.reader.read(id)
         };
-        if let Err(end) = self.reader.ensure_open() {
+        if let Err(failure) = self.reader.ensure_open() {
             self.end = 0;
-            return Some(Err(end));
+            return Some(Err(failure));
         }
 
         match &read {

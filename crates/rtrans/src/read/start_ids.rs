@@ -1,4 +1,5 @@
-//! The start id of each consumer that has committed nothing yet, stored in `transid.first/NAME`.
+//! The *start id* of each consumer that has committed nothing yet: the first record that it should read. It is stored
+//! in `transid.first/NAME`, so that the consumer can tell after a restart whether a trim has made it miss records.
 //!
 //! Such a consumer's position is always 0. Only its start id shows whether a trim happened before the consumer was
 //! created, or has removed records that it should have read. A missing or corrupt file means record 1, so losing the

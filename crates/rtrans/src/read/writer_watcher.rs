@@ -1,4 +1,5 @@
-//! `WriterWatcher`: waits on a thread for a writer in another process, and wakes a future. It needs no async runtime.
+//! `WriterWatcher`: lets an async reader tail a log that another process writes. Waiting for a file to change is a
+//! blocking call, so a thread does that, and then wakes the reader's future. It needs no async runtime.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -11,7 +12,8 @@ use crate::blocking_task::{self, BlockingTask};
 use crate::error::Error;
 use crate::worker::Worker;
 
-/// Runs the blocking waits of one `Follow`. Each lasts at most 250 ms, so the thread exits soon after that is dropped.
+/// Runs the blocking waits of one `Follow` iterator. A wait lasts at most 250 ms, so the thread exits soon after the
+/// iterator is dropped.
 pub(super) struct WriterWatcher {
     worker: Worker,
     /// The file watch. A running wait takes it, and returns it when it ends.
