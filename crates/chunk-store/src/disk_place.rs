@@ -170,7 +170,7 @@ impl Place for DiskPlace {
 
     fn folders(&self, directory: &str) -> Result<Vec<String>, Error> {
         let entries =
-            if_exists(self.current().list(Path::new(directory))).map_err(|error| store_error(&error))?;
+            if_exists(self.disk_to_read().list(Path::new(directory))).map_err(|error| store_error(&error))?;
         let folders = entries.unwrap_or_default().into_iter().filter(|entry| entry.kind == Kind::Dir);
         Ok(folders.filter_map(|entry| entry.name.into_string().ok()).collect())
     }

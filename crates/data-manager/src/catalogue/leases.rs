@@ -102,7 +102,7 @@ enum Phase {
 #[derive(Debug)]
 struct Pending {
     /// The number of data directories that have not reported yet.
-    pending_dirs: usize,
+    unreported_dirs: usize,
     failure: Option<(ErrorKind, String)>,
     outcome: Outcome,
 }
@@ -243,11 +243,11 @@ impl Leases {
     ) -> Option<Arc<str>> {
         let entry = self.known.get_mut(&work.name)?;
         let (Phase::Writing { pending, .. } | Phase::Ending(pending)) = &mut entry.phase else { return None };
-        pending.pending_dirs -= 1;
+        pending.unreported_dirs -= 1;
         if let Err(failure) = result {
             pending.failure = Some(failure);
         }
-        if pending.pending_dirs > 0 {
+        if pending.unreported_dirs > 0 {
             return None;
         }
 
@@ -347,8 +347,8 @@ impl Leases {
             self.work.push_back(LeaseWork { name, dir: *dir, bytes: bytes.cloned() });
         }
         let outcome = Outcome::default();
-        let pending_dirs = entry.dirs.len();
-        entry.phase = phase(Pending { pending_dirs, failure: None, outcome: Arc::clone(&outcome) });
+        let unreported_dirs = entry.dirs.len();
+        entry.phase = phase(Pending { unreported_dirs, failure: None, outcome: Arc::clone(&outcome) });
         Ok(LeaseChange { lease: entry.record.lease(), outcome })
     }
 

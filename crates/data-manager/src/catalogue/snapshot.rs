@@ -73,7 +73,7 @@ impl Snapshot {
                     index.insert(BlockIndex::from_sorted(dataset_chunks));
                 }
                 Entry::Occupied(mut index) => {
-                    dataset_chunks.for_each(|ready_chunk| index.get_mut().insert(ready_chunk))
+                    dataset_chunks.for_each(|ready_chunk| index.get_mut().insert(ready_chunk));
                 }
             }
         }

@@ -198,7 +198,7 @@ impl Publisher {
         match written.map(|()| self.file.journal.sync()) {
             // COMMIT POINT of a deletion: after a crash, the next startup completes it.
             Ok(Ok(())) => {
-                self.catalogue.change(|state, effects| state.intents_written(&dir_intents, effects))
+                self.catalogue.change(|state, effects| state.intents_written(&dir_intents, effects));
             }
             Ok(Err(error)) => drop(self.poison_dir("syncing the catalog journal", &error)),
             // The journal has no space for a record. The chunks stay hidden, and the write is retried later.

@@ -460,9 +460,9 @@ impl Inner {
         now: Duration,
         scheduler: &RequestScheduler,
     ) -> RequestPermit {
-        let state = self.source(source, now);
-        state.open += 1;
-        let stats = state.health.stats();
+        let source_state = self.source(source, now);
+        source_state.open += 1;
+        let stats = source_state.health.stats();
         let load = stats.load(self.run_bytes(stats, bytes));
 
         self.counted_requests += 1;

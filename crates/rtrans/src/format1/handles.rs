@@ -253,7 +253,7 @@ pub(crate) struct Padding {
     /// The end of what was written at the last sync.
     synced_end: u64,
     /// The end of the zeros.
-    zeros_end: u64,
+    padded_len: u64,
 }
 
 impl Padding {
@@ -270,12 +270,12 @@ impl Padding {
     pub(crate) fn extend(&mut self, len_max: u64) -> Option<Range<u64>> {
         let growth = self.written_end.saturating_sub(self.synced_end);
         self.synced_end = self.written_end;
-        if self.written_end <= self.zeros_end || growth == 0 || growth > PADDED_GROWTH_MAX {
+        if self.written_end <= self.padded_len || growth == 0 || growth > PADDED_GROWTH_MAX {
             return None;
         }
         let end = self.written_end.saturating_add(ZEROS_MAX).min(len_max);
         (end > self.written_end).then(|| {
-            self.zeros_end = end;
+            self.padded_len = end;
             self.written_end..end
         })
     }
@@ -283,8 +283,8 @@ impl Padding {
     /// Forgets the padding. Returns the length to which the caller must truncate the file, or `None` if it has no
     /// padding.
     pub(crate) fn cut(&mut self) -> Option<u64> {
-        let has_zeros = self.zeros_end > self.written_end;
-        self.zeros_end = 0;
+        let has_zeros = self.padded_len > self.written_end;
+        self.padded_len = 0;
         has_zeros.then_some(self.written_end)
     }
 }

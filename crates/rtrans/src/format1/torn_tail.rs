@@ -129,7 +129,7 @@ pub(super) fn find_unreadable(
             Err(Error::Corrupt(why)) => {
                 match unreadable.last_mut() {
                     Some(previous_range) if previous_range.last.saturating_add(1) == id => {
-                        previous_range.last = id
+                        previous_range.last = id;
                     }
                     _ => unreadable.push(UnreadableRange { first: id, last: id, why }),
                 }

@@ -316,7 +316,7 @@ impl IndexFile {
             match codes.as_slice() {
                 [one] => matching_ordinals.extend(memchr_iter(*one, window).take(count_left).map(ordinal)),
                 [one, two] => {
-                    matching_ordinals.extend(memchr2_iter(*one, *two, window).take(count_left).map(ordinal))
+                    matching_ordinals.extend(memchr2_iter(*one, *two, window).take(count_left).map(ordinal));
                 }
                 _ => {
                     let matches = (0..).zip(window.iter()).filter(|(_, code)| codes.contains(code));

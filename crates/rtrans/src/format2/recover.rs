@@ -187,9 +187,10 @@ impl LogScan<'_> {
         let has_intact_snapshot = |header: &SegmentHeader| {
             self.open(header).is_ok_and(|segment| matches!(segment.scanner().next_batch(), Ok(Some(_))))
         };
-        let can_start_scan = |header: &SegmentHeader| self.is_durable_before(header) && is_whole(header);
+        let can_start_scan =
+            |header: &SegmentHeader| self.is_durable_before(header) && has_intact_snapshot(header);
         let mut start = file_count.saturating_sub(1);
-        while start > 0 && headers.get(start).is_some_and(|header| !is_enough(header)) {
+        while start > 0 && headers.get(start).is_some_and(|header| !can_start_scan(header)) {
             start = start.saturating_sub(1);
         }
 

@@ -64,7 +64,7 @@ impl Log {
             let tail = store.tail();
             (tail.durable_seq == set.batches_written()).then(|| (tail, set.slots()))
         };
-        let (tail, slots) = match commit.inspect_store(|store| durable(store))? {
+        let (tail, slots) = match commit.inspect_store(|store| snapshot_if_durable(store))? {
             Some(snapshot) => snapshot,
             None => commit.with_store(|store| store.sync().map(|()| (store.tail(), set.slots())))?,
         };

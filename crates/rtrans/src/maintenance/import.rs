@@ -131,7 +131,7 @@ fn append(
         let batch = Batch::new().level(Level::Os);
         if timeline > 0 { batch.timeline(timeline) } else { batch }
     };
-    let mut batch = begin(timeline);
+    let mut batch = new_batch(timeline);
     for record in records.records() {
         if let Some(existing_record) = existing.next().transpose()? {
             if (existing_record.type_no, existing_record.bytes.as_slice()) != (record.type_no, record.bytes) {
@@ -149,7 +149,7 @@ fn append(
             imported.append(&batch, to)?;
             timeline = record_timeline;
             bytes = 0;
-            batch = begin(timeline);
+            batch = new_batch(timeline);
         }
         batch = batch.push(record.type_no, record.bytes);
         bytes = bytes.saturating_add(record.bytes.len()).saturating_add(1);

@@ -72,15 +72,15 @@ impl SourceStats {
     /// connection, within the limits that the source's speed sets.
     pub(crate) fn run_bytes(&self, rest: u64, idle_connections: u32) -> u64 {
         let wait_ms = self.wait_ms(rest).unwrap_or(0);
-        let bytes_in = |ms: u64| self.bytes_in(ms).unwrap_or(RUN_BYTES_MAX);
+        let bytes_within = |ms: u64| self.bytes_in(ms).unwrap_or(RUN_BYTES_MAX);
         let is_distant = self.long_body_first_byte.is_some_and(|wait| wait >= DISTANT_LATENCY_MIN);
         let base_bytes = if is_distant {
-            bytes_in(RUN_TIME_MS).clamp(RUN_BYTES_MIN, RUN_BYTES_MAX)
+            bytes_within(RUN_TIME_MS).clamp(RUN_BYTES_MIN, RUN_BYTES_MAX)
         } else {
             RUN_BYTES_MAX
         };
-        let bytes_min = base_bytes.max(bytes_in(RUN_WAITS_IDLE * wait_ms));
-        let bytes_max = bytes_min.max(bytes_in(RUN_WAITS * wait_ms.saturating_sub(NETWORK_LATENCY_MS)));
+        let bytes_min = base_bytes.max(bytes_within(RUN_WAITS_IDLE * wait_ms));
+        let bytes_max = bytes_min.max(bytes_within(RUN_WAITS * wait_ms.saturating_sub(NETWORK_LATENCY_MS)));
         let bytes = (rest / u64::from(idle_connections.max(1))).clamp(bytes_min, bytes_max);
         // If the remainder is too short for a request of its own, it is included.
         if rest.saturating_sub(bytes) < bytes_min { rest } else { bytes }
