@@ -128,7 +128,7 @@ pub fn inspect(store: &Store, problems: &mut Problems) -> Result<Inspection, Err
                 );
             }
             (Some(Some(Entry::Chunk(stored, _))), None) if number > first_unread => {
-                chunks_after_break.push(*stored)
+                chunks_after_break.push(*stored);
             }
             _ => {}
         }

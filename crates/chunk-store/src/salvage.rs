@@ -89,7 +89,9 @@ impl Salvage {
         match entry {
             Entry::Marker(EpochMarker { epoch, drops, is_revert, sequence, .. }) => {
                 if is_revert {
-                    drops.iter().for_each(|id| self.revert(id));
+                    for id in &drops {
+                        self.revert(id);
+                    }
                 }
                 self.chunks.retain(|_, (chunk, _)| !drops.contains(&chunk.chunk));
                 self.epoch = self.epoch.max(epoch);

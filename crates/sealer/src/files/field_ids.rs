@@ -188,16 +188,13 @@ impl FieldIds {
     pub(crate) fn ensure_no_gap(&self, store: &Store) -> Result<(), Error> {
         let list_number =
             |name: &String| name.strip_prefix("columns-")?.strip_suffix(".json")?.parse::<u64>().ok();
-        let last_number = store.place().list("manifests", "columns")?.iter().filter_map(list_number).max();
+        let highest = store.place().list("manifests", "columns")?.iter().filter_map(list_number).max();
         let next_name = object_name(self.lists_read + 1);
-        match last_number.filter(|last_number| *last_number > self.lists_read + 1) {
+        match highest.filter(|highest| *highest > self.lists_read + 1) {
             // Other sealers may have written both lists since the last refresh.
-            Some(last_number) if store.place().get(&next_name, OBJECT_BYTES_MAX)?.is_none() => {
-                Err(Error::damaged(
-                    next_name,
-                    format!("it is missing, although {} exists", object_name(last_number)),
-                ))
-            }
+            Some(highest) if store.place().get(&next_name, OBJECT_BYTES_MAX)?.is_none() => Err(
+                Error::damaged(next_name, format!("it is missing, although {} exists", object_name(highest))),
+            ),
             _ => Ok(()),
         }
     }

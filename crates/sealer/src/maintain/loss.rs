@@ -95,7 +95,7 @@ impl Loss {
             match check_result.and_then(|()| StoredShape::read_with(chunk, read_file)) {
                 Ok(_) => loss.chunks_left += 1,
                 Err(Error::Damaged { name, .. }) if !has_intact_schema_file => {
-                    loss.chunks.push((chunk.clone(), name))
+                    loss.chunks.push((chunk.clone(), name));
                 }
                 Err(error) => return Err(error),
             }

@@ -219,7 +219,9 @@ impl Traversal<'_> {
         let search_start = &mut 0;
         match value {
             Json::Map(entries) => {
-                entries.iter().for_each(|(key, value)| self.visit(node, key, value, search_start))
+                for (key, value) in entries {
+                    self.visit(node, key, value, search_start);
+                }
             }
             Json::List(items) => {
                 let mut key = String::new();
