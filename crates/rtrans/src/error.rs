@@ -110,7 +110,7 @@ pub enum Error {
         /// The limit on bytes in flight.
         in_flight_bytes_max: u64,
     },
-    /// The log has reached its [size limit](crate::Log::limit_size), and the append has changed nothing. Retry once the
+    /// The log has reached its [size limit](crate::Log::limit_size), and the call has changed nothing. Retry once the
     /// consumer has committed more records.
     #[error("the log has reached its size limit of {bytes_max} bytes, and {}", match consumer {
         Some(consumer) => format!("the consumer {consumer} has not processed its oldest records"),
@@ -320,14 +320,14 @@ impl Error {
 
     /// Returns true if a failed append has left the log unchanged, so that the log can continue.
     pub(crate) fn is_retryable(&self) -> bool {
-        matches!(self, Error::DiskFull(_) | Error::NoHandles(_))
+        matches!(self, Error::DiskFull(_) | Error::NoHandles(_) | Error::SizeLimit { .. })
     }
 
     /// Returns true if a retry may succeed later, without any action on this log.
     pub fn is_transient(&self) -> bool {
         match self {
             Error::Locked { path, .. } => Lock::of(path) != Lock::Lost,
-            _ => self.is_retryable() || matches!(self, Error::Full { .. } | Error::SizeLimit { .. }),
+            _ => self.is_retryable() || matches!(self, Error::Full { .. }),
         }
     }
 }

@@ -249,17 +249,17 @@ pub(crate) fn rebuild_index(disk: &Disk, parameters: &Parameters, path: &Path) -
 /// Lists the files for a backup. The last data file is copied only up to its last complete batch.
 pub(crate) fn snapshot(disk: &Disk, parameters: &Parameters) -> Result<Snapshot, Error> {
     let scanned_log = recover::find(disk, parameters, tail_file::read(disk), Threads::None)?;
-    let mut files: Vec<(PathBuf, Option<u64>)> =
-        scanned_log.slots.iter().map(|slot| (data_path(parameters, slot.header.number), None)).collect();
-    if let Some((_, len)) = files.last_mut() {
-        *len = Some(scanned_log.at.position);
-    }
-    let full = scanned_log.slots.split_last().map_or(&[][..], |(_, full)| full);
-    for slot in full {
-        let path = index_file::index_path(parameters, slot.header.number);
-        if len_of(disk, &path)?.is_some() {
-            files.push((path, None));
+    // The oldest files come first, each with its index, so that the copy stays ahead of trims.
+    let mut files = Vec::new();
+    if let Some((last, full)) = scanned_log.slots.split_last() {
+        for slot in full {
+            files.push((data_path(parameters, slot.header.number), None));
+            let index = index_file::index_path(parameters, slot.header.number);
+            if len_of(disk, &index)?.is_some() {
+                files.push((index, None));
+            }
         }
+        files.push((data_path(parameters, last.header.number), Some(scanned_log.at.position)));
     }
 
     let tail = Tail {

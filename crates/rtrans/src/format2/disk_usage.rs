@@ -53,6 +53,14 @@ impl DiskUsage {
         self.total += bytes;
     }
 
+    /// Stops counting a part of a data file.
+    pub(super) fn subtract(&mut self, number: u64, bytes: u64) {
+        let counted = self.numbered.entry(number).or_default();
+        let bytes = bytes.min(*counted);
+        *counted -= bytes;
+        self.total -= bytes;
+    }
+
     /// Returns what deleting the files with these numbers would free.
     pub(super) fn bytes_of(&self, numbers: std::ops::Range<u64>) -> u64 {
         self.numbered.range(numbers).map(|(_, bytes)| bytes).sum()

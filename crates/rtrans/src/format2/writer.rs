@@ -358,7 +358,11 @@ impl Writer {
             if self.limit.is_some() && outgoing.has_only_positions() {
                 return self.write_to_position_files(outgoing);
             }
-            self.rotate(self.at.next, len)?;
+            if has_records {
+                self.rotate(self.at.next, len)?;
+            } else {
+                self.rotate_for_controls(self.at.next, len, &outgoing.controls)?;
+            }
         }
         self.write_here(outgoing)?;
         if has_records {
@@ -402,7 +406,7 @@ impl Writer {
         let before = self.state.clone();
         let fork = before.timelines.fork(after, now_micros);
         self.state.apply(&Control::Fork(fork));
-        if let Err(error) = self.rotate(after.saturating_add(1), 0) {
+        if let Err(error) = self.rotate_for_controls(after.saturating_add(1), 0, &[]) {
             self.state = before;
             return Err(error);
         }
@@ -435,7 +439,7 @@ impl Writer {
 
         // Files grow anew, so that a series of gaps does not allocate a full-length file each.
         self.file_bytes = FIRST_BYTES;
-        if let Err(error) = self.rotate(next, 0) {
+        if let Err(error) = self.rotate_for_controls(next, 0, &[]) {
             self.state = before;
             return Err(error);
         }
@@ -497,7 +501,7 @@ impl Writer {
             return Ok(later.header.first);
         }
         if slots.last().is_some_and(|last| last.header.first < self.at.next) {
-            self.rotate(self.at.next, 0)?;
+            self.rotate_for_controls(self.at.next, 0, &[])?;
             self.sync().map_err(Error::non_retryable)?;
             self.publish();
         }

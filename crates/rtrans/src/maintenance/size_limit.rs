@@ -37,10 +37,13 @@ impl Log {
     /// - The limit is not stored: set it directly after each open. Open all consumers before the first commit or
     ///   append, which may trim. A log without consumers counts all of its records as unprocessed.
     /// - Records are trimmed in whole files, which have at most an eighth of the limit. One append may take a quarter.
-    /// - The files stay within the limit plus 64 KiB, which holds the position files of 500 consumers (15 on btrfs). A
-    ///   rollback can exceed that by one file, until the next append. So can a log whose state, such as its idempotency
-    ///   keys, takes over a tenth of the limit.
-    /// - A log that is larger already is at its limit, also if most of its last file is only preallocated.
+    /// - The files stay within the limit plus 64 KiB. That margin holds short files for rollbacks and the like, and the
+    ///   position files of 250 consumers (7 on btrfs). Only a log whose state, such as its idempotency keys, takes over a
+    ///   tenth of the limit can exceed it.
+    /// - A rollback, a skip, [`Log::finalize`] and a trim that frees no file take space too. They fail with
+    ///   [`Error::SizeLimit`] if there is none, whatever `at_limit` says.
+    /// - A log that is larger already is at its limit. But a file that was preallocated at over half of the limit counts
+    ///   only with its records, so such a log shrinks when they are consumed.
     ///
     /// # Errors
     /// [`Error::BadParameters`] for less than 1 MiB, or a `data_blk_size` above 512. [`Error::Unsupported`] in format 1.

@@ -23,6 +23,11 @@ const OWN_CONTROL_BYTES: u64 = 32;
 /// The index of the last file may grow by the trims that precede its rotation.
 const INDEX_MARGIN_BYTES: u64 = 64;
 
+/// How far the short files of rollbacks and of other controls may exceed the limit.
+const CONTROLS_MARGIN_BYTES: u64 = 32 << 10;
+
+const BLOCK_BYTES: u64 = host::File::BLOCK_BYTES as u64;
+
 /// The size limit of a writer.
 #[derive(Debug)]
 pub(super) struct SizeLimit {
@@ -36,6 +41,20 @@ impl SizeLimit {
     pub(super) fn file_bytes_max(&self) -> u64 {
         self.bytes_max / FILES_PER_LIMIT_MIN
     }
+
+    /// Returns true if appends may use the rest of the last file, which has this length.
+    fn may_fill(&self, file_bytes: u64) -> bool {
+        self.usage.total() <= self.bytes_max && !is_oversized(file_bytes, self.bytes_max)
+    }
+}
+
+/// Returns true for a file that is longer than any that an append needs under this limit.
+fn is_oversized(file_bytes: u64, bytes_max: u64) -> bool {
+    file_bytes > bytes_max / 2
+}
+
+fn limit_error(bytes_max: u64, slowest: Option<Slowest>) -> Error {
+    Error::SizeLimit { bytes_max, consumer: slowest.map(|slowest| slowest.name.as_str().to_owned()) }
 }
 
 impl Writer {
@@ -53,10 +72,27 @@ impl Writer {
         self.pool.discard_prepared(self.next_file_number())?;
         self.remove_freed_files()?;
 
-        let usage = DiskUsage::measure(&self.segments.disk, &self.segments.parameters)?;
+        let mut usage = DiskUsage::measure(&self.segments.disk, &self.segments.parameters)?;
+        self.discount_preallocation(&mut usage, bytes_max)?;
         let dropped = self.take_dropped();
         self.is_file_within_limit = false;
         self.limit = Some(SizeLimit { bytes_max, at_limit, usage, dropped });
+        Ok(())
+    }
+
+    /// Stops counting the unused end of files that are too long for the limit, because they were preallocated before
+    /// it was set. Otherwise the first append would drop or wait for the few records in such a file.
+    fn discount_preallocation(&self, usage: &mut DiskUsage, bytes_max: u64) -> Result<(), Error> {
+        let slots = self.segments.slots();
+        let ends = slots.iter().skip(1).map(|slot| slot.header.first).chain([self.at.next]);
+        for (slot, end) in slots.iter().zip(ends) {
+            let number = slot.header.number;
+            if is_oversized(usage.bytes_of(number..number + 1), bytes_max)
+                && let Some((written, len)) = self.segments.written(slot, end)?
+            {
+                usage.subtract(number, len - written);
+            }
+        }
         Ok(())
     }
 
@@ -73,7 +109,7 @@ impl Writer {
         let limit = self.limit.as_ref()?;
         let parameters = &self.segments.parameters;
         let free = match &self.active {
-            Some(active) if limit.usage.total() <= limit.bytes_max || self.is_smallest() => FileSpace {
+            Some(active) if self.is_smallest() || limit.may_fill(active.segment.map.len()) => FileSpace {
                 bytes: active.segment.map.len().saturating_sub(self.at.position + self.reserve()),
                 records: u64::from(parameters.index_num_per_file)
                     .saturating_sub(self.at.next - active.segment.header.first),
@@ -123,8 +159,7 @@ impl Writer {
         let is_blocked = needed_first > unread;
         if is_blocked && at_limit != AtLimit::DropOldest {
             self.trim_files_before(unread)?;
-            let consumer = slowest.map(|slowest| slowest.name.as_str().to_owned());
-            return Ok(Err(Error::SizeLimit { bytes_max, consumer }));
+            return Ok(Err(limit_error(bytes_max, slowest)));
         }
 
         // The last file can be deleted only after the next one exists.
@@ -132,7 +167,9 @@ impl Writer {
         if is_blocked {
             let records = self.state.skips.count(unread..needed_first);
             self.commit_trim(needed_first)?;
-            self.report_dropped(unread..needed_first, records, slowest);
+            if records > 0 {
+                self.report_dropped(unread..needed_first, records, slowest);
+            }
         }
         self.trim_files_before(first)?;
         self.remove_trimmed_files(jobs)?;
@@ -210,6 +247,38 @@ impl Writer {
         Ok(true)
     }
 
+    /// Rotates without an append that has made space: for a batch of `len` bytes with these controls, or for none.
+    ///
+    /// Under a limit, the new file is as short as possible, and must fit unless the controls free a file. It is also
+    /// short for the first batch after opening, because a program may create a consumer before it sets the limit.
+    pub(super) fn rotate_for_controls(
+        &mut self,
+        first: u64,
+        len: u64,
+        controls: &[Control],
+    ) -> Result<(), Error> {
+        if let Some(limit) = &self.limit {
+            let used = limit.usage.total() - limit.usage.bytes_of(0..self.first_file_number());
+            let growth = self.shortest_file_bytes(len) + self.index_bytes();
+            if used + growth > limit.bytes_max + CONTROLS_MARGIN_BYTES && !self.frees_file(controls) {
+                let slowest = positions::slowest(&self.segments.disk, &self.state).ok().flatten();
+                return Err(limit_error(limit.bytes_max, slowest));
+            }
+        } else if len == 0 || self.active.is_none() || self.has_timeline || self.snapshot_bytes > 0 {
+            return self.rotate(first, len);
+        }
+
+        let file_bytes = self.file_bytes;
+        self.rotate_to(first, len, 0)?;
+        self.file_bytes = file_bytes;
+        Ok(())
+    }
+
+    fn frees_file(&self, controls: &[Control]) -> bool {
+        let first_file_end = self.segments.slots().get(1).map_or(self.at.next, |slot| slot.header.first);
+        controls.iter().any(|control| matches!(control, Control::First(first) if *first >= first_file_end))
+    }
+
     /// Counts a new data file, and the index that the last one is about to get.
     pub(super) fn count_rotation(&mut self, number: u64, file_bytes: u64) {
         self.is_file_within_limit = false;
@@ -222,19 +291,22 @@ impl Writer {
 
     /// Returns the first record that some consumer has not processed. Without a consumer, that is every record.
     fn first_unread(&self, slowest: Option<&Slowest>) -> u64 {
-        let next = slowest.map_or(0, |slowest| slowest.next.get()).max(self.state.first);
-        self.state.skips.first_from(next).min(self.at.next)
+        // Skipped ids stay until a consumer has passed them, because a sealer accounts for every id.
+        slowest.map_or(0, |slowest| slowest.next.get()).max(self.state.first).min(self.at.next)
     }
 
     /// Returns by how much a rotation for `len` bytes may grow the log: by the new file, and the index of the last one.
     fn growth_for(&self, len: u64) -> u64 {
+        let file = self.shortest_file_bytes(len).max(self.prepared_bytes()).max(self.next_file_bytes(len));
+        file.next_multiple_of(BLOCK_BYTES) + self.index_bytes() + INDEX_MARGIN_BYTES
+    }
+
+    /// Returns the least length that a new file for `len` bytes gets.
+    fn shortest_file_bytes(&self, len: u64) -> u64 {
         let mut snapshot = PendingBatch::new(self.at.next, Vec::new(), Vec::new());
         snapshot.controls = self.state.controls();
         let snapshot_bytes = batch_bytes(&snapshot);
-
-        let needed = self.file_bytes_for(snapshot_bytes, space_for(len, snapshot_bytes));
-        let file = needed.max(self.prepared_bytes()).max(self.next_file_bytes(len));
-        file.next_multiple_of(host::File::BLOCK_BYTES as u64) + self.index_bytes() + INDEX_MARGIN_BYTES
+        self.file_bytes_for(snapshot_bytes, space_for(len, snapshot_bytes)).next_multiple_of(BLOCK_BYTES)
     }
 
     /// Returns the length that the index of the last file would have now.

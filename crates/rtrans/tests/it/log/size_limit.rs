@@ -224,6 +224,65 @@ fn skipped_ids_do_not_count_as_dropped() {
 }
 
 #[test]
+fn a_consumer_that_is_created_before_the_limit_is_set_costs_at_most_one_file() {
+    let disk = SimDisk::new(1).disk();
+    let log = open_with(&disk, &inline());
+    log.limit_size(LIMIT, AtLimit::Refuse).unwrap();
+    fill_up(&log);
+    while log.append(TypeNo(1), &[1; 500]).is_ok() {}
+    log.close().unwrap();
+
+    let log = open_with(&disk, &inline());
+    let _search = log.consumer("search").unwrap();
+    log.limit_size(LIMIT, AtLimit::DropOldest).unwrap();
+    assert!(size(&disk) <= LIMIT + MARGIN);
+    log.append(TypeNo(1), b"x").unwrap();
+    assert!(log.take_dropped().unwrap().records < 15);
+}
+
+#[test]
+fn rollbacks_skips_and_marks_stay_within_the_limit_too() {
+    type Change = fn(&Log) -> Result<(), Error>;
+    let changes: [Change; 4] = [
+        |log| log.finalize(id(1)),
+        |log| log.fence(1),
+        |log| log.truncate_after(log.last().unwrap().previous()),
+        |log| log.skip_to(log.next_id().next(), log.new_timeline()?),
+    ];
+    for change in changes {
+        let disk = SimDisk::new(1).disk();
+        let log = open_with(&disk, &inline());
+        log.limit_size(LIMIT, AtLimit::Refuse).unwrap();
+        let mut mail = log.consumer("mail").unwrap();
+        fill_up(&log);
+        let error = (0..10_000).find_map(|_| change(&log).err()).unwrap();
+        assert!(matches!(error, Error::SizeLimit { .. }) && size(&disk) <= LIMIT + MARGIN, "{error}");
+
+        drain(&mut mail);
+        log.append(TypeNo(1), MESSAGE).unwrap();
+        change(&log).unwrap();
+    }
+}
+
+#[test]
+fn the_preallocated_space_of_an_earlier_file_drops_no_record() {
+    let disk = SimDisk::new(1).disk();
+    let log = open_with(&disk, &inline());
+    let mut mail = log.consumer("mail").unwrap();
+    (0..150).for_each(|_| assert!(log.append(TypeNo(1), MESSAGE).is_ok()));
+    drain(&mut mail);
+    fill(&log, 1);
+    drop((mail, log));
+
+    for _ in 0..2 {
+        let log = open_with(&disk, &inline());
+        log.limit_size(2 * LIMIT, AtLimit::DropOldest).unwrap();
+        (0..40).for_each(|_| assert!(log.append(TypeNo(1), MESSAGE).is_ok()));
+        assert_eq!(log.take_dropped(), None);
+    }
+}
+
+#[test]
 fn what_no_limit_can_hold_is_rejected_at_once() {
     let log = open_with(&SimDisk::new(1).disk(), &inline());
     assert!(matches!(log.limit_size(LIMIT - 1, AtLimit::Wait), Err(Error::BadParameters { .. })));
