@@ -578,7 +578,9 @@ impl Writer {
 
     fn reserve(&self) -> u64 {
         let of_limit = self.limit.as_ref().map_or(u64::MAX, SizeLimit::file_bytes_max);
-        RESERVE_BYTES_MAX.min(self.segments.parameters.max_size_data_file.min(of_limit) / 16)
+        let file_bytes =
+            self.segments.parameters.max_size_data_file.min(self.file_bytes_of_retention).min(of_limit);
+        RESERVE_BYTES_MAX.min(file_bytes / 16)
     }
 
     fn write_here(&mut self, outgoing: &mut PendingBatch) -> Result<(), Error> {
