@@ -23,11 +23,11 @@ use crate::summary::Summary;
 /// The readable part of a chain that has missing or corrupt manifests or epochs.
 #[derive(Debug, Default)]
 pub struct Salvage {
-    /// The live chunks, by their first record. If two overlap, the later manifest wins.
+    /// The live chunks, by the id of their first record (`first_transid`). If two overlap, the later manifest wins.
     chunks: BTreeMap<u64, (Manifest, Option<Summary>)>,
     /// The chunks that later manifests have replaced, by their ids. A marker may bring them back.
     replaced: BTreeMap<String, (Manifest, Option<Summary>)>,
-    /// The chunk with the highest record.
+    /// The last sealed chunk: that with the highest record id, even if a marker has since dropped it.
     head: Option<Manifest>,
     /// The highest epoch number that any object mentions.
     epoch: u64,
@@ -53,9 +53,9 @@ impl Salvage {
         let newest = newest_intact_epoch(store, &epochs)?;
 
         let mut salvage = Salvage { epoch, ..Salvage::default() };
-        let snapshot = spare_epoch(store)?.into_iter().chain(newest);
+        let intact_epochs = spare_epoch(store)?.into_iter().chain(newest);
         if let Some(Epoch { chunks, digest, first_mark, head, mark, number, .. }) =
-            snapshot.max_by_key(|snapshot| snapshot.number)
+            intact_epochs.max_by_key(|intact| intact.number)
         {
             salvage.chunks = chunks.into_iter().map(|chunk| (chunk.0.first_transid, chunk)).collect();
             salvage.head = Some(head);
@@ -199,7 +199,7 @@ fn newest_intact_epoch(store: &Store, numbers: &[u64]) -> Result<Option<Epoch>, 
             Err(Error::Damaged { .. }) => continue,
             read => read?.unwrap_or_default(),
         };
-        // Epochs are emptied oldest first, so all earlier ones are empty too.
+        // Garbage collection replaces old epochs with empty objects, oldest first, so no earlier one has content.
         if bytes.is_empty() {
             break;
         }

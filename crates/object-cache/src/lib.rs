@@ -30,13 +30,19 @@
 //! | [`CachedStore`] | a store that is read through the cache |
 //! | [`Copies`], [`LocalCopy`] | local files that already contain objects, and that the cache does not manage |
 //!
-//! **Consistency.** A request gets the version that the store has, or had at most [`FRESH`] ago. For up to ten minutes
-//! it can get an earlier version, but only if the request is unambiguous: it names that version in `if_match`, or it
-//! reads a range of a deleted object, or its range matches only the earlier Parquet footer. If the ranges of a version
-//! that is being read also match the new version, new queries wait for up to three seconds. Bytes of an earlier version
-//! that are not cached are lost, and their reader gets `Error::Precondition`. A program that writes through the same
-//! [`CachedStore`] reads its own writes. A request that is marked as [`Immutable`] gets the cached version without
-//! revalidation.
+//! **Consistency.** A request gets the version that the store has, or had at most [`FRESH`] ago. A program that writes
+//! through the same [`CachedStore`] reads its own writes. A request that is marked as [`Immutable`] gets the cached
+//! version without revalidation.
+//!
+//! **Replaced objects.** A Parquet reader fetches the footer, and then the ranges that it lists. If the object is replaced
+//! in between, the cache serves the earlier version for up to ten minutes, but only to a request that must mean it:
+//!
+//! - it names that version in `if_match`, or
+//! - it reads a range of a deleted object, or
+//! - its range matches only the earlier Parquet footer.
+//!
+//! If the ranges of a version that is being read also match the new version, new readers wait for up to three seconds.
+//! Bytes of an earlier version that are not cached are lost, and their reader gets `Error::Precondition`.
 //!
 //! **Integrity.** Objects are cached in blocks of 32 KiB. Each block has a checksum, which is verified at every read,
 //! unless the reader passes the bytes straight to a socket. A corrupt block is fetched again. Nothing is synced: after

@@ -54,20 +54,20 @@ pub(crate) async fn verify(
                 verify_chunk(data_dir, &pin.ready_chunk().record(), context, &mut report).await
         {
             recheck::report(&shared, data_dir, pin.ready_chunk(), &error);
-            // This is also reported if the startup scan has found the corruption first.
+            // List the chunk as damaged even if the startup scan has found the corruption first.
             if io_errors::is_path_error(&error) {
                 report.damaged.push((id, error.to_string()));
             }
         }
         finished_bytes = finished_bytes.saturating_add(bytes);
-        // A corrupt or missing chunk was not read to its end, so its full size is counted here.
+        // Count the planned bytes even if reading stopped early, so that `bytes_done` reaches `bytes_total`.
         progress.send_modify(|progress| {
             progress.chunks_done += 1;
             progress.bytes_done = finished_bytes;
         });
     }
 
-    // Chunks that were corrupt when the last run ended may not have been checked yet.
+    // Chunks that were marked corrupt before the last restart may not have been checked yet.
     for copy in shared.catalogue.read(State::corrupt_to_recheck) {
         if let Some(data_dir) = data_dirs.get(usize::from(copy.record.dir)) {
             recheck::recheck(&shared, data_dir, &copy).await;

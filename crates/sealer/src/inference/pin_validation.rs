@@ -14,15 +14,17 @@ impl Shape {
     /// Returns the reason why the table rejects a pin, if it does.
     pub fn obstacle_to(&self, pin: &Pin) -> Option<String> {
         // Within a dropped column, the only valid pins repeat the drop, or end it with `auto`.
-        let is_same_column = |other: &Pin| other.path == pin.path && (pin.is_dropped() || pin.is_auto());
-        if let Some(dropped) = self.pins.iter().find(|other| other.drops(pin) && !is_same_column(other)) {
+        let repeats_or_ends_drop =
+            |other: &Pin| other.path == pin.path && (pin.is_dropped() || pin.is_auto());
+        if let Some(dropped) = self.pins.iter().find(|other| other.drops(pin) && !repeats_or_ends_drop(other))
+        {
             return Some(format!("{} is dropped: to accept it again, pin it as auto", dropped.path()));
         }
         if pin.is_dropped() {
             return self.drop_rejection(pin);
         }
-        let needs_no_parent = pin.is_auto() || self.inferred_json_above(pin).is_some();
-        let parent_rejection = || if needs_no_parent { None } else { self.parent_rejection(pin) };
+        let skips_parent_check = pin.is_auto() || self.inferred_json_above(pin).is_some();
+        let parent_rejection = || if skips_parent_check { None } else { self.parent_rejection(pin) };
         self.parser_change_rejection(pin).or_else(parent_rejection)
     }
 
@@ -93,12 +95,13 @@ impl Shape {
         }
         let has_pin = self.pin_on(&pin.path).is_some();
         let columns = self.columns_dropped_by(pin);
-        // The path `a.b` also drops the single key `"a.b"`. Finding such a column shows that the path is no typo.
+        // The path is no typo if it drops a column with other keys, as `a.b` drops the single key `"a.b"`.
         if !has_pin && columns.iter().any(|column| keys_of(column).ne(keys_of(&pin.path))) {
             return None;
         }
 
-        // A path without a column may be a typo. Even if it has a pin, its drop must not empty another column.
+        // The path has no column. If it is pinned already, reject a drop that would remove another column. Otherwise
+        // reject it if a similar column suggests a typo.
         let similar_columns = if has_pin { columns } else { self.columns_similar_to(&pin.path) };
         if let Some(similar_column) = similar_columns.first() {
             let similar_column = path_text(similar_column.iter().map(String::as_str));

@@ -1,5 +1,5 @@
-//! `RetentionClock`: the time by which rows expire. It follows the wall clock, but is rate-limited, so that a forward
-//! jump of the wall clock cannot empty a table.
+//! `RetentionClock`: the clock that decides which rows have expired. It follows the wall clock, but is rate-limited, so
+//! that a forward jump of the wall clock cannot empty a table.
 //!
 //! It advances at most twice as fast as the monotonic clock, and never beyond the object store's own clock. A file in
 //! the store preserves it across restarts. In that file and in the code, its time is called `steady_ms`.

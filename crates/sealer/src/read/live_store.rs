@@ -34,7 +34,7 @@ const MEMORY_BYTES_MAX: u64 = 256 << 20;
 /// A function that returns the current snapshot of a dataset. It may block the thread.
 pub type Snapshots = Arc<dyn Fn() -> Result<Dataset, Error> + Send + Sync>;
 
-/// A view of a plan's store in which each record exists exactly once: in a live chunk, or in files that are built from
+/// A view of the sealed store in which each record exists exactly once: in a live chunk, or in files that are built from
 /// the log. Any engine can read it by listing files.
 ///
 /// A listing includes only published chunks. It omits a chunk that is still being written, and chunks that a compaction
@@ -47,7 +47,7 @@ pub type Snapshots = Arc<dyn Fn() -> Result<Dataset, Error> + Send + Sync>;
 #[derive(Clone)]
 pub struct LiveStore {
     store: Arc<dyn ObjectStore>,
-    /// The URL under which `objects` keeps the files of `store`, without a trailing slash.
+    /// The URL of the root of `store`, without a trailing slash. A file's key in `objects` is `{url}/{path}`.
     url: Arc<str>,
     /// The path in `store` at which the sealed store begins.
     prefix: Path,
@@ -58,8 +58,8 @@ pub struct LiveStore {
 }
 
 impl LiveStore {
-    /// Creates the view. `store` is the bucket or directory, in which the plan's store begins at `prefix`.
-    /// `sealed` is the plan's store itself, and `log` is the log that is sealed into it.
+    /// Creates the view. `store` is the bucket or directory, in which the `sealed` store begins at `prefix`.
+    /// `log` is the log that is sealed into it.
     pub fn new(
         store: Arc<dyn ObjectStore>,
         prefix: Path,
@@ -92,8 +92,8 @@ impl LiveStore {
         LiveStore::over((store, "live:"), (prefix, layout), objects, Arc::new(snapshots))
     }
 
-    /// Like [`LiveStore::new`], for a program that provides the snapshots itself. `objects` keeps the store's files
-    /// under `url`.
+    /// Like [`LiveStore::new`], for a program that provides the snapshots itself. `url` stands for the root of
+    /// `store` in the keys of `objects`.
     pub fn over(
         (store, url): (Arc<dyn ObjectStore>, &str),
         (prefix, layout): (Path, Layout),
@@ -135,7 +135,7 @@ impl LiveStore {
         prefix: Path,
     ) -> object_store::Result<BoxStream<'static, object_store::Result<ObjectMeta>>> {
         let (dataset, mut head_files) = self.snapshot_with_files().await?;
-        // An engine that lists folder by folder may reach a part after a newer snapshot has replaced it. So look that
+        // An engine that lists folder by folder may reach a folder of unsealed records after a newer snapshot has replaced it. So look that
         // folder's files up in `objects`, which still keeps them.
         if prefix.filename().is_some_and(|folder| folder.ends_with("-head")) {
             let locations = dataset.files().map(|file| prefix.clone().join(file));

@@ -1,14 +1,14 @@
 //! Encodes and decodes the fields that the two files of a data directory's index, snapshot and journal, have in common.
 //!
-//! A *name set* is a chunk's file names, joined by `/`. A *foreign* chunk, which another program wrote in its own
-//! directory layout, also has its path there.
+//! A *name set* is a chunk's file names, joined by `/`. For a *foreign* chunk, which another program wrote in its own
+//! directory layout, a zero byte and the chunk's path follow.
 
 use crate::data_chunk::BlockRange;
 use crate::file_name::check_file_names;
 use crate::on_disk::record::Record;
 
 /// The size limit of an encoded name set. It fits 64 names of 128 bytes and a path of 4,096 bytes.
-pub(crate) const TEXT_BYTES_MAX: usize = 16 << 10;
+pub(crate) const NAME_SET_BYTES_MAX: usize = 16 << 10;
 pub(super) const PATH_BYTES_MAX: usize = 4096;
 
 /// The file names of a chunk, and its path if it is foreign. Chunks with the same names and no path share one set.
@@ -18,12 +18,12 @@ pub(crate) struct NameSet<'a> {
     pub(crate) foreign_path: Option<&'a str>,
 }
 
-/// Parses the result of [`joined_text`]. Returns `None` if the names or the path are unsafe to use on disk. The names
+/// Parses the result of [`encode_name_set`]. Returns `None` if the names or the path are unsafe to use on disk. The names
 /// must pass the same checks as in a download request.
 ///
 /// Names equal to `valid_names` skip validation, because a million chunks may have the same names.
-pub(crate) fn read_text<'a>(text: &'a [u8], valid_names: Option<&str>) -> Option<NameSet<'a>> {
-    if text.len() > TEXT_BYTES_MAX {
+pub(crate) fn decode_name_set<'a>(text: &'a [u8], valid_names: Option<&str>) -> Option<NameSet<'a>> {
+    if text.len() > NAME_SET_BYTES_MAX {
         return None;
     }
     let text = std::str::from_utf8(text).ok()?;
@@ -65,7 +65,7 @@ impl Fields<'_> {
     }
 
     #[inline]
-    pub(super) fn six_bytes(&mut self) -> Option<u64> {
+    pub(super) fn u48(&mut self) -> Option<u64> {
         let low = self.u32()?;
         let high = self.take().map(u16::from_le_bytes)?;
         Some(u64::from(high) << 32 | u64::from(low))
@@ -79,7 +79,7 @@ impl Fields<'_> {
 
 /// Encodes a name set: the file names, followed by a zero byte and the path if the chunk is in another program's
 /// layout.
-pub(crate) fn joined_text(record: &Record) -> String {
+pub(crate) fn encode_name_set(record: &Record) -> String {
     match &record.foreign_path {
         None => record.names.to_string(),
         Some(path) => format!("{}\0{path}", record.names),

@@ -7,14 +7,14 @@
 
 use crate::data_chunk::ChunkId;
 use crate::data_dir::index::fields::{
-    Fields, NameSet, TEXT_BYTES_MAX, block_range, joined_text, read_text, to_u32,
+    Fields, NAME_SET_BYTES_MAX, NameSet, block_range, decode_name_set, encode_name_set, to_u32,
 };
 use crate::on_disk::record::{HideReason, Record};
 
 const MAGIC: [u8; 8] = *b"LHJNL\0\0\x01";
 const HEADER_BYTES: usize = 24;
 /// The size limit of a record: the longest name set, plus an upper bound for the fixed-width fields.
-const RECORD_BYTES_MAX: usize = TEXT_BYTES_MAX + 128;
+const RECORD_BYTES_MAX: usize = NAME_SET_BYTES_MAX + 128;
 
 const PUBLISHING: u8 = 1;
 const DELETING: u8 = 2;
@@ -58,7 +58,7 @@ pub(crate) fn journal_record(generation: u64, entry: &JournalEntry) -> Vec<u8> {
             for number in [chunk.block_range.start, blocks, chunk.bytes, chunk.sequence] {
                 record.extend_from_slice(&number.to_le_bytes());
             }
-            record.extend_from_slice(joined_text(chunk).as_bytes());
+            record.extend_from_slice(encode_name_set(chunk).as_bytes());
         }
         JournalEntry::Hiding(why, id) => {
             record.extend(HIDING.iter().filter(|(reason, _)| reason == why).map(|(_, kind)| kind));
@@ -139,7 +139,7 @@ fn read_publishing(payload: &[u8]) -> Option<Record> {
     let block_range = block_range(fields.u64()?, fields.u64()?)?;
     let bytes = fields.u64()?;
     let sequence = fields.u64()?;
-    let NameSet { names, foreign_path } = read_text(fields.0, None)?;
+    let NameSet { names, foreign_path } = decode_name_set(fields.0, None)?;
     let names = names.into();
     let foreign_path = foreign_path.map(Into::into);
     Some(Record { id, dataset_id, block_range, bytes, names, dir: 0, sequence, foreign_path })

@@ -13,7 +13,9 @@ use std::{io, iter};
 use hashbrown::HashMap;
 
 use crate::data_chunk::DatasetId;
-use crate::data_dir::index::fields::{Fields, NameSet, block_range, joined_text, read_text, to_u32};
+use crate::data_dir::index::fields::{
+    Fields, NameSet, block_range, decode_name_set, encode_name_set, to_u32,
+};
 use crate::on_disk::record::Record;
 
 const SNAPSHOT_MAGIC: [u8; 8] = *b"LHCAT\0\0\x01";
@@ -148,7 +150,7 @@ impl SnapshotWriter<'_> {
         if let Some(number) = self.name_sets.get(&record.names).filter(|_| is_shared) {
             return *number;
         }
-        let text = joined_text(record);
+        let text = encode_name_set(record);
         self.names.extend_from_slice(&to_u32(text.len()).to_le_bytes());
         self.names.extend_from_slice(text.as_bytes());
         let number = self.name_set_count;
@@ -257,8 +259,8 @@ impl<'a> IndexSnapshot<'a> {
         let mut fields = Fields(bytes);
         let id = fields.take()?;
         let block_range = block_range(fields.u64()?, fields.u64()?)?;
-        let bytes = fields.six_bytes()?;
-        let sequence = fields.six_bytes()?;
+        let bytes = fields.u48()?;
+        let sequence = fields.u48()?;
         let NameSet { names, foreign_path } = *self.name_sets.get(usize::try_from(fields.u32()?).ok()?)?;
         let order = (dataset_id, block_range.start, sequence);
         if previous.is_some_and(|previous| {
@@ -356,7 +358,7 @@ fn read_name_sets(table: &[u8]) -> Option<Vec<NameSet<'_>>> {
         let len = usize::try_from(rest.u32()?).ok()?;
         let (text, remaining_bytes) = rest.0.split_at_checked(len)?;
         let valid_names = name_sets.last().map(|last| last.names);
-        name_sets.push(read_text(text, valid_names)?);
+        name_sets.push(decode_name_set(text, valid_names)?);
         rest = Fields(remaining_bytes);
     }
     Some(name_sets)
