@@ -343,7 +343,7 @@ impl GroupCommit {
             // append does.
             error = store.trim_processed_files(highest_position).err().filter(|error| !error.is_retryable());
         }
-        let have_bounds_changed = store.next() != next_before || store.state().first != first_before;
+        let has_news = store.next() != next_before || store.has_freed_quota(first_before);
         if is_open {
             // `tail` is written after the fsync, so that it never claims more than is durable.
             self.write_tail(&store.tail_after_round(), error.as_ref());
@@ -387,7 +387,7 @@ impl GroupCommit {
             round.end(Outcome { upto: 0, ..outcome.clone() }, &waiters);
         }
         round.end(outcome, &waiters);
-        if have_bounds_changed {
+        if has_news {
             self.changed.notify_all();
         }
         self.wake_admission_waiters();

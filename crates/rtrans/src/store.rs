@@ -319,6 +319,12 @@ impl Store {
         }
     }
 
+    /// Returns true if a log with a size limit was trimmed since it began at `first_before`, so that waiting appends
+    /// may fit.
+    pub(crate) fn has_freed_quota(&self, first_before: u64) -> bool {
+        self.state().first != first_before && self.quota().is_some()
+    }
+
     /// Under a size limit, trims the files that all consumers have processed, after one has committed this position.
     pub(crate) fn trim_processed_files(&mut self, committed: u64) -> Result<(), Error> {
         match self {

@@ -173,7 +173,7 @@ impl GroupCommit {
         let first_before = store.state().first;
         let next_before = store.next();
         let result = work(&mut store);
-        let have_bounds_changed = store.next() != next_before || store.state().first != first_before;
+        let has_news = store.next() != next_before || store.has_freed_quota(first_before);
         if let Some(error) = result.as_ref().err().map(|error| error.clone().poison()).filter(Error::is_fatal)
         {
             self.shut_down(&mut store, &error);
@@ -202,7 +202,7 @@ impl GroupCommit {
                 Outcome { level: Level::Os, upto: 0, error: Some(error), failure_id, ended_at },
                 &waiters,
             );
-        } else if have_bounds_changed {
+        } else if has_news {
             self.changed.notify_all();
         }
         self.wake_admission_waiters();
