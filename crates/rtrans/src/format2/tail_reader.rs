@@ -29,7 +29,7 @@ pub(crate) struct TailReader {
     at: Cursor,
     pub(crate) state: LogState,
     /// The last status of the file `tail`. While that is unchanged, there is nothing new.
-    status: Option<TailStatus>,
+    pub(crate) status: Option<TailStatus>,
     /// The writer has failed, and records were read that the next writer's recovery may discard.
     has_unconfirmed: bool,
     read_limit: ReadLimit,
@@ -61,7 +61,13 @@ impl TailReader {
         }
 
         self.status = None;
-        if self.has_unconfirmed || !self.read_batches(status)? {
+        let is_read = !self.has_unconfirmed
+            && match self.read_batches(status) {
+                // The writer has trimmed a file since it was found.
+                Err(Error::Io(error)) if error.kind() == std::io::ErrorKind::NotFound => false,
+                read => read?,
+            };
+        if !is_read {
             self.rescan()?;
         }
         // On a mount with a cache, `tail` may be visible before the data to which it refers. Opening the
@@ -103,11 +109,7 @@ impl TailReader {
                 return Ok(header.first_seq > self.at.seq);
             }
 
-            segment = match Segment::open(&self.segments.disk, header, &self.segments.parameters) {
-                // The writer has trimmed the file since its header was read.
-                Err(Error::Io(error)) if error.kind() == std::io::ErrorKind::NotFound => return Ok(false),
-                opened => Arc::new(opened?),
-            };
+            segment = Arc::new(Segment::open(&self.segments.disk, header, &self.segments.parameters)?);
             let mut scanner = segment.scanner();
             let file_start = scanner.at;
             let Some(first_batch) = scanner.next_batch()? else { return Ok(true) };

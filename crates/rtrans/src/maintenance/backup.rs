@@ -1,5 +1,6 @@
 //! Online backups: a point-in-time copy of a log that is in use. The copy is verified before it becomes a log.
 
+use std::collections::VecDeque;
 use std::io::ErrorKind;
 use std::path::Path;
 
@@ -20,7 +21,10 @@ use crate::tail_file::TailFile;
 use crate::{format1, format2};
 
 /// The limit on attempts. A copy is restarted if a concurrent trim or rollback has interfered with it.
-const TRIES_MAX: u32 = 5;
+const TRIES_MAX: u32 = 20;
+
+/// The number of files that are opened ahead of the copy. A trim can delete an open file without harm.
+const OPEN_FILES_MAX: usize = 32;
 
 /// The result of a backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -136,6 +140,9 @@ fn copy_once(from: &Disk, to: &Disk) -> Result<BackedUp, Error> {
         _ => format2::snapshot(from, &parameters)?,
     };
 
+    let mut sources = snapshot.files.iter().map(|(path, _)| from.open_file(path));
+    let mut open_sources = sources.by_ref().take(OPEN_FILES_MAX).collect::<Result<VecDeque<_>, _>>()?;
+
     let mut copied = BackedUp::default();
     let mut dirs = snapshot.dirs;
     for dir in &dirs {
@@ -147,7 +154,8 @@ fn copy_once(from: &Disk, to: &Disk) -> Result<BackedUp, Error> {
             to.ensure_dir(&dir)?;
             dirs.push(dir);
         }
-        let source = from.open_file(path)?;
+        open_sources.extend(sources.next().transpose()?);
+        let source = open_sources.pop_front().expect("every file of the snapshot is opened once");
         copied.bytes += source.copy_to(&to.create_file(path)?, len.unwrap_or(u64::MAX))?;
         copied.files += 1;
     }

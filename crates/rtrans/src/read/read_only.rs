@@ -79,6 +79,14 @@ impl ReadOnlyLog {
         }
     }
 
+    /// Makes the next refresh read the log even if `tail` is unchanged. A writer at its size limit deletes a file before
+    /// it updates `tail`.
+    pub(crate) fn forget_tail(&self) {
+        if let Some(tail_reader) = &self.tail_reader {
+            tail_reader.lock().unwrap_or_else(PoisonError::into_inner).status = None;
+        }
+    }
+
     /// Calls `read` with the log's state, as far as it was read.
     pub(crate) fn with_state<T>(&self, read: impl FnOnce(&LogState) -> T) -> Result<T, Error> {
         match &self.tail_reader {

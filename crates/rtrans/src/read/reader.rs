@@ -263,7 +263,13 @@ impl Reader {
     /// trimmed, rolled back or reused the file meanwhile.
     #[cold]
     pub(crate) fn refresh_for_retry(&self, error: &Error) -> bool {
-        matches!(error, Error::Corrupt(_) | Error::Io(_)) && self.refresh().is_ok()
+        if !matches!(error, Error::Corrupt(_) | Error::Io(_)) {
+            return false;
+        }
+        if let Source::Files(read_only) = &self.source {
+            read_only.forget_tail();
+        }
+        self.refresh().is_ok()
     }
 
     /// Reads records in order. A range without a start begins at the first record that exists.

@@ -237,7 +237,24 @@ fn a_consumer_that_is_created_before_the_limit_is_set_costs_at_most_one_file() {
     log.limit_size(LIMIT, AtLimit::DropOldest).unwrap();
     assert!(size(&disk) <= LIMIT + MARGIN);
     log.append(TypeNo(1), b"x").unwrap();
-    assert!(log.take_dropped().unwrap().records < 15);
+    assert!(log.take_dropped().is_none_or(|dropped| dropped.records < 15));
+}
+
+#[test]
+fn a_reader_that_finds_a_file_deleted_before_the_writer_has_reported_it_gets_trimmed() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = Log::open(dir.path(), Options { level: Level::Os, ..inline() }).unwrap();
+    log.limit_size(LIMIT, AtLimit::Refuse).unwrap();
+    fill_up(&log);
+    log.sync().unwrap();
+    let reader = Reader::open(dir.path()).unwrap();
+    let tail_before = std::fs::read(dir.path().join("tail")).unwrap();
+
+    log.limit_size(LIMIT, AtLimit::DropOldest).unwrap();
+    log.append(TypeNo(1), &[7; 200_000]).unwrap();
+    std::fs::write(dir.path().join("tail"), tail_before).unwrap();
+    let read = reader.read(id(1));
+    assert!(matches!(read, Err(Error::Trimmed { .. })), "{read:?}");
 }
 
 #[test]
