@@ -253,7 +253,8 @@ pub struct AppendArguments {
     #[arg(help = KEEP_HELP)]
     #[arg(long, value_name = "BOUND", value_parser = LogRetention::parse)]
     pub keep: Vec<LogRetention>,
-    /// Limit all files of the log to this size, such as 1GiB, and delete records once every consumer has read them
+    /// Limit all files of the log to this size, such as 1GiB, and delete records once every consumer has read them.
+    /// One record may take a quarter of it
     #[arg(long, value_name = "SIZE", value_parser = parse_bytes)]
     pub size_max: Option<u64>,
     /// What to do at --size-max while a consumer has not read the oldest records

@@ -264,6 +264,13 @@ impl From<rtrans::Error> for CommandError {
             Log::DiskFull(_) | Log::Full { .. } => {
                 (Exit::DiskFull, Some("the records in the log are safe, and trims and reads still work"))
             }
+            Log::SizeLimit { consumer: None, .. } => (
+                Exit::DiskFull,
+                Some(
+                    "the records with printed ids are stored, and no others: read them with \
+                     `loghold log tail --consumer NAME`, or use --at-limit drop-oldest",
+                ),
+            ),
             Log::SizeLimit { .. } => (
                 Exit::DiskFull,
                 Some(

@@ -13,6 +13,9 @@ use rtrans::{Dropped, Log};
 /// A log that drops records all the time gets one warning in this interval.
 const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The first warning comes within this time of the first dropped record.
+const FIRST_WARNING_DELAY: Duration = Duration::from_millis(100);
+
 /// Warns of dropped records periodically, and a last time when it is dropped.
 pub(super) struct SizeLimit {
     log: Log,
@@ -39,8 +42,11 @@ impl SizeLimit {
         let log = log.clone();
         let notes = notes.clone();
         spawn_detached("size limit", move || {
-            while shutdown.recv_timeout(WARNING_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                warn_of_dropped(&log, &notes);
+            let mut interval = FIRST_WARNING_DELAY;
+            while shutdown.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
+                if warn_of_dropped(&log, &notes) {
+                    interval = WARNING_INTERVAL;
+                }
             }
         })?;
         Ok(Some(limit))
@@ -53,8 +59,9 @@ impl Drop for SizeLimit {
     }
 }
 
-fn warn_of_dropped(log: &Log, notes: &Notes) {
-    let Some(Dropped { records, first, last, consumer, .. }) = log.take_dropped() else { return };
+/// Returns true if records were dropped since the last call.
+fn warn_of_dropped(log: &Log, notes: &Notes) -> bool {
+    let Some(Dropped { records, first, last, consumer, .. }) = log.take_dropped() else { return false };
     let reader = match consumer {
         Some(name) => format!("the consumer {name} had not"),
         None => "no consumer had".to_owned(),
@@ -63,4 +70,5 @@ fn warn_of_dropped(log: &Log, notes: &Notes) {
         "warning: the log is at --size-max, and has dropped {} between {first} and {last} that {reader} read",
         counted(records, "record")
     ));
+    true
 }
