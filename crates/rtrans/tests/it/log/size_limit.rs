@@ -248,11 +248,12 @@ fn a_reader_that_finds_a_file_deleted_before_the_writer_has_reported_it_gets_tri
     fill_up(&log);
     log.sync().unwrap();
     let reader = Reader::open(dir.path()).unwrap();
-    let tail_before = std::fs::read(dir.path().join("tail")).unwrap();
+    let disk = Disk::open(dir.path()).unwrap();
+    let tail_before = disk.open_file(Path::new("tail")).unwrap().read_all(4096).unwrap();
 
     log.limit_size(LIMIT, AtLimit::DropOldest).unwrap();
-    log.append(TypeNo(1), &[7; 200_000]).unwrap();
-    std::fs::write(dir.path().join("tail"), tail_before).unwrap();
+    log.append(TypeNo(1), &MESSAGE.repeat(20)).unwrap();
+    disk.edit_file(Path::new("tail")).unwrap().write_all_at(&tail_before, 0).unwrap();
     let read = reader.read(id(1));
     assert!(matches!(read, Err(Error::Trimmed { .. })), "{read:?}");
 }
