@@ -34,7 +34,7 @@ impl Log {
         ownership::take_back(self.disk())
     }
 
-    /// Returns a new timeline number for [`Batch::timeline`].
+    /// Returns a new timeline number for [`Batch::timeline`](crate::Batch::timeline).
     ///
     /// # Errors
     /// The error from [`Log::failure`].
