@@ -496,15 +496,15 @@ fn a_note_names_the_cause_of_each_refused_key_and_its_pin() {
     records.push(r#"{"r":{"a/b":1},"7":1}"#.to_owned());
     let (shape, _) = fold(Shape::new(&[]), &records, &mut || false);
     let data = "because the key looks like an id, a day or a path; the first is in record 516";
-    let mend = "to give one of these keys a column: loghold stream pin s r.KEY text; \
+    let hint = "to give one of these keys a column: loghold stream pin s r.KEY text; \
          to have all its keys in one column: loghold stream pin s r json";
     let wanted = [
         format!(
             "1 value at the top level went into _rest, {data}; to give one of these keys a column: loghold stream pin s KEY text"
         ),
-        format!("1 value of r went into _rest, {data}; {mend}"),
+        format!("1 value of r went into _rest, {data}; {hint}"),
         format!(
-            "3 values of r went into _rest, because the object has over 512 keys; the first is in record 513; {mend}"
+            "3 values of r went into _rest, because the object has over 512 keys; the first is in record 513; {hint}"
         ),
     ];
     assert_eq!(shape.notes_on("s"), wanted);
