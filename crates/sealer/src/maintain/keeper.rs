@@ -493,7 +493,7 @@ impl Keeper {
                 .map(|summary| Summary { tier: if is_final { LAST_TIER } else { summary.tier }, ..summary });
             match run.rewrite(&self.plan, &self.scratch, &mut self.chain, Exclude::Nothing, summary)? {
                 RewriteOutcome::Published(merged) => return Ok(Some(Some(*merged))),
-                RewriteOutcome::Unchanged | RewriteOutcome::Overtaken => return Ok(Some(None)),
+                RewriteOutcome::Unchanged | RewriteOutcome::Conflict => return Ok(Some(None)),
                 RewriteOutcome::FooterFull(fitting_chunks) => {
                     // The Parquet footer would get too large. Merge only the chunks that fit, into the last tier.
                     run.chunks.truncate(fitting_chunks);
@@ -603,7 +603,7 @@ impl Keeper {
                     (new_chunk.chunk.clone(), rows.saturating_sub(rows_in([&*new_chunk])))
                 }
                 RewriteOutcome::Unchanged => (id, 0),
-                RewriteOutcome::Overtaken | RewriteOutcome::FooterFull(_) => return Ok(None),
+                RewriteOutcome::Conflict | RewriteOutcome::FooterFull(_) => return Ok(None),
             };
         if let Exclude::Records(records) = exclude {
             self.confirmed_erased.insert(id, records.to_vec());

@@ -77,7 +77,7 @@ pub(crate) enum RewriteOutcome {
     /// Nothing was published, because this many of the chunks already fill the Parquet footer.
     FooterFull(usize),
     /// Another writer has replaced or dropped one of the chunks first.
-    Overtaken,
+    Conflict,
 }
 
 /// The result of encoding a run, before anything is published.
@@ -160,7 +160,7 @@ impl Run {
     ) -> Result<RewriteOutcome, Error> {
         let is_live = is_still_live(chain, &self.chunks)?;
         let (Some(first), Some(last), true) = (self.chunks.first(), self.chunks.last(), is_live) else {
-            return Ok(RewriteOutcome::Overtaken);
+            return Ok(RewriteOutcome::Conflict);
         };
         let first_block = first.first_block;
         let first_transid = first.first_transid;
@@ -181,7 +181,7 @@ impl Run {
         });
         let (mut prefix, files, reservation) = match encoded {
             Err(Error::Damaged { .. }) if !is_still_live(chain, &self.chunks)? => {
-                return Ok(RewriteOutcome::Overtaken);
+                return Ok(RewriteOutcome::Conflict);
             }
             Err(error) => return Err(error),
             Ok((EncodeOutcome::FooterFull(fitting_chunks), _)) => {
@@ -208,7 +208,7 @@ impl Run {
         let published =
             Draft::new(manifest, files, summary).with_prefix(prefix).replace(plan, chain, &self.chunks)?;
         Ok(published
-            .map_or(RewriteOutcome::Overtaken, |manifest| RewriteOutcome::Published(Box::new(manifest))))
+            .map_or(RewriteOutcome::Conflict, |manifest| RewriteOutcome::Published(Box::new(manifest))))
     }
 
     /// Returns the number of rows in the run, according to the Parquet footers.
