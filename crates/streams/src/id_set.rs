@@ -11,9 +11,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 /// A set up to this size is stored as a list that people can read. A larger one is a Roaring bitmap in Base64.
 const LISTED_MAX: u64 = 1024;
 
-/// Cloning is cheap.
+/// A set of record ids. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct IdSet(Arc<RoaringTreemap>);
+pub struct IdSet(Arc<RoaringTreemap>);
 
 #[derive(Serialize, Deserialize)]
 #[serde(untagged)]
@@ -93,6 +93,9 @@ impl IdSet {
     }
 
     pub(crate) fn without(&self, other: &IdSet) -> IdSet {
+        if other.is_empty() {
+            return self.clone();
+        }
         IdSet(Arc::new(&*self.0 - &*other.0))
     }
 

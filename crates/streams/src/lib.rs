@@ -33,6 +33,7 @@ mod threads;
 mod workers;
 mod write;
 
+pub use crate::id_set::IdSet;
 pub use crate::journal::JournalSettings;
 pub use crate::journal::check::{JournalGaps, check_journals, journal_gaps};
 pub use crate::journal::load::Damage;

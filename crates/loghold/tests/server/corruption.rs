@@ -75,6 +75,31 @@ fn no_query_sees_an_erased_row_while_a_lost_table_is_sealed_again() {
 }
 
 #[test]
+fn no_query_sees_an_erased_row_in_a_chunk_that_recovery_has_not_examined() {
+    let mut server = TestServer::start(SEAL_AT_ONCE);
+    server.append_numbers("a", 1..=3);
+    server.commit("a", "slow", 0);
+    server.wait_sealed();
+    server.wait_first_epoch("a");
+    server.while_paused(|| server.copy(TABLE, "older"));
+    server.erase("a", 2);
+    server.while_paused(|| {
+        server.rename(TABLE, "lost");
+        server.rename("older", TABLE);
+    });
+    wait_until("the server has read the older table", || {
+        let response = server.get("/v1/streams/a/rows").send();
+        let body = response.json();
+        assert!(body["rows"].as_array().into_iter().flatten().all(|row| row[0] != "2"), "{body}");
+        response.text().contains("erased")
+    });
+    server.kill();
+    server.restart(SEAL_AT_ONCE);
+    wait_until("the row is erased again", || server.get("/v1/streams/a/rows").send().status == 200);
+    assert_eq!(server.by_record("a"), json!({"1": 1, "3": 3}));
+}
+
+#[test]
 fn lost_chunks_are_sealed_again_from_the_log_without_erased_rows() {
     let server = TestServer::start(SEAL_AT_ONCE);
     for first in [1, 4, 7] {

@@ -10,6 +10,7 @@ mod settings;
 mod status;
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -22,6 +23,7 @@ use tokio::sync::Notify;
 use crate::condition::Condition;
 use crate::error::Error;
 use crate::file_check::FileCheck;
+use crate::id_set::IdSet;
 use crate::log::stream_log::StreamLog;
 use crate::output::maintenance::RunningKeeper;
 pub(crate) use crate::output::sealing::NextStep;
@@ -243,19 +245,26 @@ impl Output {
     /// Returns the tables with every record that was acknowledged before this call.
     ///
     /// # Errors
-    /// Those of [`LiveTables::snapshot`].
+    /// Those of [`LiveTables::snapshot`]. Also fails if erased rows have reappeared.
     pub fn snapshot(&self) -> Result<Dataset, sealer::Error> {
         let readable_before = self.source().ensure_readable();
         let snapshot = self.for_query(|| {
             let (tables, log) = self.tables()?;
             let first_in_log = log.first_id().get();
-            Ok((tables.live.snapshot(&log)?, first_in_log))
+            // Read before the snapshot, so that an erasure that finishes meanwhile does not fail the query.
+            let erased = self.source().erased_records();
+            Ok((tables.live.snapshot(&log)?, first_in_log, erased))
         });
         locked(&self.status).record_query(self.now());
         readable_before?;
         self.source().ensure_readable()?;
-        let (snapshot, first_in_log) = snapshot?;
-        self.source().ensure_readable_from_log(first_in_log.max(snapshot.last_sealed() + 1))?;
+        let (snapshot, first_in_log, erased) = snapshot?;
+        // `ensure_readable` fails only while a request to remove reappeared rows is pending. A snapshot can have such
+        // rows before that request is made, and can outlast it.
+        if !ranges_with_erased_rows(&snapshot, first_in_log, &erased?).is_empty() {
+            let reason = "the table has lost sealed records, and some of them are erased";
+            return Err(Error::unavailable(reason).into_sealer_error());
+        }
         Ok(snapshot)
     }
 
@@ -414,6 +423,29 @@ impl Output {
     fn now(&self) -> Duration {
         self.log.clock.monotonic()
     }
+}
+
+/// Returns the id ranges in which `dataset` has rows of `erased` records: its chunks with more rows than records that are
+/// not erased, and its unsealed records if one of them is erased. Reads no chunk.
+pub(crate) fn ranges_with_erased_rows(
+    dataset: &Dataset,
+    first_in_log: u64,
+    erased: &IdSet,
+) -> Vec<Range<u64>> {
+    let mut ranges = Vec::new();
+    let Some(last_erased) = erased.last() else { return ranges };
+    for chunk in dataset.chunks().iter().filter(|chunk| chunk.first_transid <= last_erased) {
+        let ids = chunk.first_transid..chunk.last_transid + 1;
+        let rows: u64 = chunk.files.values().map(|file| file.rows).sum();
+        if rows + erased.count_in(ids.clone()) > ids.end - ids.start {
+            ranges.push(ids);
+        }
+    }
+    let first_unsealed = first_in_log.max(dataset.last_sealed() + 1);
+    if last_erased >= first_unsealed {
+        ranges.push(first_unsealed..u64::MAX);
+    }
+    ranges
 }
 
 /// Estimates the size of the next chunk from its first record.

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use sealer::{Manifest, Misfits, PinGuard, Plan, Store, Untaken, Upkeep};
 
+use crate::id_set::IdSet;
+
 /// Supplies the plan of an output, and receives the events of its sealer. The methods may block the thread.
 pub trait PlanSource: fmt::Debug + Send + Sync {
     /// Returns the current plan.
@@ -37,12 +39,12 @@ pub trait PlanSource: fmt::Debug + Send + Sync {
         Ok(())
     }
 
-    /// Called after an output has taken a snapshot whose rows from record `first` on come from the log.
+    /// Returns the erased records whose rows must be in no snapshot that is taken after this call.
     ///
     /// # Errors
-    /// Fails if one of those records must not be served.
-    fn ensure_readable_from_log(&self, _first: u64) -> Result<(), sealer::Error> {
-        Ok(())
+    /// Fails if they are unknown.
+    fn erased_records(&self) -> Result<IdSet, sealer::Error> {
+        Ok(IdSet::default())
     }
 
     /// Returns the free space of the store's disk, so that maintenance does not fill it. `None` if there is no such

@@ -13,6 +13,7 @@ use sealer::{
 };
 
 use crate::error::{Error, Superseded};
+use crate::id_set::IdSet;
 use crate::metadata::StreamMetadata;
 use crate::metadata::deletions::{Deletions, EndedDrop};
 use crate::metadata::name::{RECORDS, SEALER, table_of};
@@ -374,9 +375,12 @@ impl PlanSource for NamedState {
         self.erasures.ensure_no_row_reappeared().map_err(Error::into_sealer_error)
     }
 
-    fn ensure_readable_from_log(&self, first: u64) -> Result<(), sealer::Error> {
+    fn erased_records(&self) -> Result<IdSet, sealer::Error> {
+        // An id enters the metadata after its request is made. In the other order, an erasure that begins between the
+        // two reads would look finished.
         let erased = self.deletions().erased;
-        self.erasures.ensure_none_removed_from(first, &erased).map_err(Error::into_sealer_error)
+        let requested = self.erasures.requested().map_err(Error::into_sealer_error)?;
+        Ok(erased.without(&requested))
     }
 
     fn replicate(&self) -> Result<(), sealer::Error> {

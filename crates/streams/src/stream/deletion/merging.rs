@@ -7,7 +7,8 @@ use sealer::Shape;
 use crate::error::Error;
 use crate::id_set::IdSet;
 use crate::metadata::deletions::EndedDrop;
-use crate::stream::deletion::requests::{ErasureRequest, records_of};
+use crate::output::ranges_with_erased_rows;
+use crate::stream::deletion::requests::ErasureRequest;
 use crate::stream::{NamedStream, rows};
 
 impl NamedStream {
@@ -46,16 +47,10 @@ impl NamedStream {
         let NamedStream { state, output, .. } = self;
         let deletions = &state.metadata().deletions;
         let Some(outlook) = output.outlook().filter(|_| !deletions.erased.is_empty()) else { return Ok(()) };
-        let mut requested = state.erasures.all()?;
-        requested.retain(|request| request.count > 0);
-        let done = deletions.erased.without(&records_of(&requested));
-        let unsealed = (outlook.dataset.last_sealed() + 1).max(self.reader()?.first_id().get());
-        let mut reappeared = done.within(unsealed..u64::MAX);
-        for chunk in outlook.dataset.chunks() {
-            let ids = rows::ids_of(chunk);
-            if rows::count(chunk) + done.count_in(ids.clone()) > ids.end - ids.start {
-                reappeared = reappeared.union(&done.within(ids));
-            }
+        let done = deletions.erased.without(&state.erasures.requested()?);
+        let mut reappeared = IdSet::default();
+        for ids in ranges_with_erased_rows(&outlook.dataset, self.reader()?.first_id().get(), &done) {
+            reappeared = reappeared.union(&done.within(ids));
         }
         if state.erasures.ensure_no_row_reappeared().is_err() {
             reappeared = reappeared.without(&state.erasures.pending()?);

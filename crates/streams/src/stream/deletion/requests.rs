@@ -96,6 +96,13 @@ impl Erasures {
         Ok(records_of(&self.all()?))
     }
 
+    /// Like [`Erasures::pending`], without the requests that recovery has made.
+    pub(crate) fn requested(&self) -> Result<IdSet, Error> {
+        let mut requests = self.all()?;
+        requests.retain(|request| request.count > 0);
+        Ok(records_of(&requests))
+    }
+
     /// Updates the requests durably, and drops the finished ones. After an error, the requests are reloaded from disk
     /// at their next use.
     pub(crate) fn update(
@@ -131,15 +138,6 @@ impl Erasures {
             return Err(Error::unavailable(
                 "a recovery has brought back erased rows, which are being removed",
             ));
-        }
-        Ok(())
-    }
-
-    /// Fails if the row of an `erased` record from `first` on was removed from the table. Such a record was sealed, so it
-    /// looks unsealed only if the table is lost or was replaced by an older one.
-    pub(crate) fn ensure_none_removed_from(&self, first: u64, erased: &IdSet) -> Result<(), Error> {
-        if erased.last() >= Some(first) && erased.without(&self.pending()?).last() >= Some(first) {
-            return Err(Error::unavailable("the table has lost sealed records, and some of them are erased"));
         }
         Ok(())
     }
