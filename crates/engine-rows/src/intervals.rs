@@ -1,10 +1,17 @@
 //! Parsing, normalisation and scaling of intervals.
 
-use datafusion::arrow::array::{Float64Array, IntervalMonthDayNanoArray};
+use std::sync::Arc;
+
+use datafusion::arrow::array::{
+    Array, ArrayRef, AsArray, Float64Array, IntervalMonthDayNanoArray, ListArray, StructArray,
+};
+use datafusion::arrow::compute::cast;
 use datafusion::arrow::compute::kernels::cast_utils::{
     IntervalParseConfig, IntervalUnit, parse_interval_month_day_nano_config,
 };
-use datafusion::arrow::datatypes::IntervalMonthDayNano;
+use datafusion::arrow::datatypes::{
+    self, DataType, Field, FieldRef, Int64Type, IntervalMonthDayNano, TimeUnit,
+};
 use datafusion::common::exec_datafusion_err;
 use datafusion::error::Result;
 
@@ -80,6 +87,52 @@ pub(crate) fn interval_of_length(nanoseconds: i128) -> Option<IntervalMonthDayNa
 /// Converts intervals to whole days plus less than a day of nanoseconds, which Arrow orders by length.
 pub fn normalize_intervals(intervals: &IntervalMonthDayNanoArray) -> IntervalMonthDayNanoArray {
     intervals.unary_opt(|interval| interval_of_length(interval_length(interval)))
+}
+
+/// Returns the type that [`with_intervals`] gives values of this one.
+#[must_use]
+pub fn with_interval_types(data_type: &DataType) -> DataType {
+    let convert = |field: &FieldRef| {
+        Arc::new(Field::clone(field).with_data_type(with_interval_types(field.data_type())))
+    };
+    match data_type {
+        DataType::Duration(_) => DataType::Interval(datatypes::IntervalUnit::MonthDayNano),
+        DataType::List(element) => DataType::List(convert(element)),
+        DataType::Struct(fields) => DataType::Struct(fields.iter().map(convert).collect()),
+        other => other.clone(),
+    }
+}
+
+/// Turns durations into intervals with days, also in lists and structs.
+///
+/// # Errors
+/// If the values do not match their type.
+pub fn with_intervals(values: &ArrayRef) -> Result<ArrayRef> {
+    Ok(match (values.data_type(), with_interval_types(values.data_type())) {
+        (DataType::Duration(unit), _) => {
+            let nanoseconds = match unit {
+                TimeUnit::Second => 1_000_000_000,
+                TimeUnit::Millisecond => 1_000_000,
+                TimeUnit::Microsecond => 1_000,
+                TimeUnit::Nanosecond => 1,
+            };
+            let lengths = cast(values, &DataType::Int64)?;
+            let intervals: IntervalMonthDayNanoArray = lengths
+                .as_primitive::<Int64Type>()
+                .unary_opt(|length| interval_of_length(i128::from(length) * nanoseconds));
+            Arc::new(intervals)
+        }
+        (_, DataType::List(element)) => {
+            let (_, offsets, elements, nulls) = values.as_list::<i32>().clone().into_parts();
+            Arc::new(ListArray::try_new(element, offsets, with_intervals(&elements)?, nulls)?)
+        }
+        (_, DataType::Struct(fields)) => {
+            let rows = values.as_struct();
+            let members = rows.columns().iter().map(with_intervals).collect::<Result<_>>()?;
+            Arc::new(StructArray::try_new_with_length(fields, members, rows.nulls().cloned(), rows.len())?)
+        }
+        _ => Arc::clone(values),
+    })
 }
 
 /// Multiplies each interval by its factor.

@@ -16,6 +16,7 @@ mod percentiles;
 mod positions;
 pub mod postgres;
 mod rounding;
+mod row_keys;
 mod sheet;
 mod sliding;
 mod sorted_lists;
@@ -32,13 +33,17 @@ pub use candidates::RowLimit;
 pub use dictionary::{ExprCacher, FewGroups};
 pub use encoded_batches::{decode_batches, encode_batches};
 pub use first_last::grouped_first_last;
-pub use intervals::{divide_intervals, multiply_intervals, normalize_intervals, parse_interval};
+pub use intervals::{
+    divide_intervals, multiply_intervals, normalize_intervals, parse_interval, with_interval_types,
+    with_intervals,
+};
 pub use json_path::{ExtractMode, PathSyntax, json_extract, to_json};
 pub use kernels::{canonical_nans, compare_nested, divide_integers, query_error};
 pub use operator::BatchOperator;
 pub use percentiles::{PercentileKind, distinct_percentile_function, percentile_function};
 pub use positions::{PositionWindow, RankKind, have_same_stable_keys};
 pub use rounding::{round_doubles, round_timestamps};
+pub use row_keys::{row_key, row_key_value};
 pub use sliding::window_aggregate;
 pub use sorted_lists::sorted_values_function;
 pub use strings::{

@@ -11,10 +11,13 @@
 //! | `scan/` | reads their files: skips rows, and works ahead |
 //! | `catalog/` | `pg_catalog` and `information_schema`, which describe those tables |
 //! | `dialect/` | resolves names, and adds to `DataFusion`'s SQL dialect |
+//! | `plans`, `outer_references` | build and inspect logical plans |
+//! | `subplans/` | evaluates a view or CTE once if it is read twice |
+//! | `decorrelate/` | turns correlated subqueries into joins |
 //! | `optimizer/` | rewrites plans to run in bounded memory |
 //! | `lookup` | finds the tables that a statement names |
 //! | `views/` | plans stored views, and shows them to both dialects as tables |
-//! | `plan`, `execution` | plan a statement, and execute its plan |
+//! | `plan`, `analysis`, `execution` | plan a statement, settle its meaning, and execute it |
 //! | `postgres/` | the statements and messages of the `PostgreSQL` port |
 //! | `panics` | records the panics of all threads |
 //! | `error/` | converts errors into messages with a position and a hint |
@@ -22,7 +25,9 @@
 //! Per-row code belongs in `engine_rows`, because this crate is always compiled without optimisation.
 
 mod affinity;
+mod analysis;
 mod catalog;
+mod decorrelate;
 mod dialect;
 mod error;
 mod execution;
@@ -30,14 +35,17 @@ mod ipc;
 mod lookup;
 mod memory;
 mod optimizer;
+mod outer_references;
 mod panics;
 mod plan;
+mod plans;
 mod postgres;
 mod sandbox;
 mod scan;
 mod semantics;
 mod session;
 mod spill;
+mod subplans;
 mod table;
 mod views;
 

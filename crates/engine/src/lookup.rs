@@ -37,7 +37,7 @@ pub(crate) async fn register_tables(
     let mut relations = dialect::resolve_relations(statement, database)?;
     let mut seen = HashSet::new();
     relations.retain(|relation| seen.insert(relation.qualified_name.clone()));
-    let finder = Finder::new(&config, context.runtime_env(), link)?;
+    let finder = Finder::new(&*context.state_ref().read(), link)?;
     match &session {
         Some(session) => register_for_postgres(context, statement, session, relations, &finder, link).await,
         None => register_for_http(context, relations, &finder, link).await,

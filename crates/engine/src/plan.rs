@@ -15,11 +15,13 @@ use engine_rows::sql_type_name;
 use query_wire::EngineRequest;
 use query_wire::{QueryError, QueryErrorKind};
 
+use crate::analysis::analyzed_fields;
 use crate::dialect::{self, Parameters};
 use crate::error::{HOW_TO_WRITE, external_error};
-use crate::execution::{analyzed_fields, execute};
+use crate::execution::execute;
 use crate::ipc::ServerLink;
 use crate::lookup::register_tables;
+use crate::session::state_of;
 
 /// A statement that has been planned. No table has been read yet.
 pub(crate) enum Plan {
@@ -57,7 +59,7 @@ impl Plan {
                     Parameters::Json(_) => (field.name().clone(), sql_type_name(field.data_type())),
                     _ => (dialect::result_name(field.name()).to_owned(), PgType::of(field).sql_name()),
                 };
-                let (names, types) = analyzed_fields(plan, context)?.iter().map(describe).unzip();
+                let (names, types) = analyzed_fields(plan, &state_of(context))?.iter().map(describe).unzip();
                 string_result([("column_name", names), ("column_type", types)])
             }
             statement => Ok(Plan::Query(Box::new(logical_plan(context, statement, parameters, link).await?))),
@@ -68,14 +70,14 @@ impl Plan {
     pub(crate) fn fields(&self, context: &SessionContext) -> Result<Fields> {
         match self {
             Plan::Rows(rows) => Ok(rows.schema_ref().fields().clone()),
-            Plan::Query(plan) => analyzed_fields(LogicalPlan::clone(plan), context),
+            Plan::Query(plan) => analyzed_fields(LogicalPlan::clone(plan), &state_of(context)),
         }
     }
 
     pub(crate) async fn execute(self, context: &SessionContext) -> Result<SendableRecordBatchStream> {
         match self {
             Plan::Rows(rows) => Ok(Box::pin(MemoryStream::try_new(vec![rows.clone()], rows.schema(), None)?)),
-            Plan::Query(plan) => execute(*plan, context).await,
+            Plan::Query(plan) => execute(*plan, state_of(context)).await,
         }
     }
 }
@@ -98,12 +100,12 @@ async fn logical_plan(
     if let Parameters::Types(types) = parameters
         && types.contains(&None)
     {
-        Box::pin(dialect::infer_parameter_types(context.state(), statement.clone(), types)).await?;
+        Box::pin(dialect::infer_parameter_types(state_of(context), statement.clone(), types)).await?;
     }
     if let Parameters::Values(values) = parameters {
-        Box::pin(dialect::check_inferred_types(context, &statement, values)).await?;
+        Box::pin(dialect::check_inferred_types(&state_of(context), &statement, values)).await?;
     }
-    let plan = Box::pin(dialect::plan(context.state(), statement, parameters)).await?;
+    let plan = Box::pin(dialect::plan(state_of(context), statement, parameters)).await?;
     if dialect::is_read_only(&plan) { Ok(plan) } else { Err(not_read_only()) }
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use chrono::{DateTime, Utc};
 use datafusion::catalog::MemoryCatalogProviderList;
 use datafusion::common::internal_datafusion_err;
 use datafusion::error::Result;
@@ -16,6 +17,7 @@ use datafusion::prelude::{SessionConfig, SessionContext};
 use query_wire::{MemoryMode, Protocol};
 
 use crate::catalog::PushJoinKeys;
+use crate::decorrelate::SettleOuterTypes;
 use crate::dialect;
 use crate::ipc::ServerLink;
 use crate::memory::{MemoryBudget, OperatorPool, ReadAheadMemory};
@@ -97,6 +99,7 @@ impl Session {
             .with_default_features();
         let mut rules = Analyzer::new().rules;
         rules.insert(0, Arc::new(InputOrder));
+        rules.insert(rules.len() - 1, Arc::new(SettleOuterTypes));
         let builder = optimizer::with_rules(builder, self.base_rules.clone(), self.budget.mode)
             .with_analyzer_rules(rules)
             .with_optimizer_rule(Arc::new(RecordLimitPushdown))
@@ -139,14 +142,21 @@ impl Session {
                 .with_max_spill_merge_fan_in(self.budget.merge_fan_in);
             Arc::make_mut(&mut runtime).disk_manager = Arc::new(disk.build()?);
         }
-        Ok(self.context_with(shared, config, runtime))
+        let context = self.context_with(shared, config, runtime);
+        context.state_ref().write().mark_start_execution();
+        Ok(context)
     }
 
-    /// Returns a context for a view. It has the dialect of HTTP and the time zone UTC, whoever reads it, and shares the
-    /// spill files of its query.
-    pub(crate) fn view_context(self: &Arc<Session>, runtime: Arc<RuntimeEnv>) -> SessionContext {
+    /// Returns a context for a view. It has the dialect of HTTP and the time zone UTC, whoever reads it, and the clock
+    /// of its query.
+    pub(crate) fn view_context(self: &Arc<Session>, query_start: Option<DateTime<Utc>>) -> SessionContext {
         let shared = self.state(Semantics::DuckDb);
-        self.context_with(shared, shared.config().clone(), runtime)
+        let context = self.context_with(shared, shared.config().clone(), Arc::clone(&self.runtime));
+        let state = context.state_ref();
+        let mut state = state.write();
+        state.mark_start_execution();
+        state.execution_props_mut().query_execution_start_time = query_start;
+        context
     }
 
     fn context_with(
@@ -163,4 +173,9 @@ impl Session {
             builder.with_catalog_list(Arc::new(MemoryCatalogProviderList::new())).build(),
         )
     }
+}
+
+/// Returns the state of a query. `SessionContext::state` would read the clock again.
+pub(crate) fn state_of(context: &SessionContext) -> SessionState {
+    context.state_ref().read().clone()
 }

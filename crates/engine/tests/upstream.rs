@@ -1,4 +1,4 @@
-//! Reproduces the bugs that `src/optimizer` works around, on plain `DataFusion`. If a test fails after an upgrade, its bug
+//! Reproduces the bugs that the engine works around, on plain `DataFusion`. If a test fails after an upgrade, its bug
 //! is fixed, and the workaround that it names may go.
 
 use datafusion::arrow::util::display::array_value_to_string;
@@ -63,28 +63,28 @@ async fn decorrelation_groups_by_the_input_of_a_cast() -> Result<()> {
     assert_still_wrong(sql, ["e.code::BIGINT", "e.uid"], &["2"]).await
 }
 
-/// `subqueries::empty_groups::group_below_having`
+/// `decorrelate::simple`
 #[tokio::test]
 async fn a_lateral_join_keeps_a_row_that_having_rejects() -> Result<()> {
     let sql = "SELECT count(*) FROM u, LATERAL (SELECT count(*) AS c FROM e WHERE e.uid = u.id @";
     assert_still_wrong(sql, ["HAVING count(*) > 0) x", ") x WHERE c > 0"], &["2"]).await
 }
 
-/// `subqueries::empty_groups::having_as_case`
+/// `decorrelate::simple`
 #[tokio::test]
 async fn a_scalar_subquery_ignores_having() -> Result<()> {
     let sql = "SELECT (SELECT max(n) FROM e WHERE e.uid = u.id HAVING count(*) @) FROM u WHERE id = 1";
     assert_still_wrong(sql, ["< 2", "= 1"], &[""]).await
 }
 
-/// `subqueries::CompareWithSingleRow`
+/// `decorrelate::simple`
 #[tokio::test]
 async fn any_misses_the_count_of_an_empty_group() -> Result<()> {
     let sql = "SELECT id FROM u WHERE id > @ (SELECT count(*) FROM e WHERE e.uid = u.id)";
     assert_still_wrong(sql, ["ANY", ""], &["3"]).await
 }
 
-/// `subqueries::allowed`
+/// `decorrelate::simple`
 #[tokio::test]
 async fn distinct_above_a_correlated_range_keeps_duplicates() -> Result<()> {
     let sql = "SELECT count(*) FROM u, LATERAL (SELECT DISTINCT uid FROM e WHERE @) x WHERE u.id = 3";

@@ -18,9 +18,6 @@ from stream_engines import AT_ONCE, NEVER, Streams, connected_streams  # noqa: F
 LINES = pathlib.Path(__file__).parent.with_name("analyst_queries.sql").read_text().splitlines()
 QUERIES = {title.removeprefix("-- "): sql for title, sql in zip(LINES[::2], LINES[1::2], strict=True)}
 
-# This query needs `ASOF JOIN`.
-REJECTED = {"the view before each purchase"}
-
 ZONES = {"BR": "America/Sao_Paulo", "GB": "Europe/London", "IN": "Asia/Kolkata", "US": "America/Chicago"}
 COLUMNS = {
     "id": "BIGINT",
@@ -126,8 +123,6 @@ def test_the_queries_of_analysts_give_the_results_of_duckdb(streams: Streams, di
     for title, sql in QUERIES.items():
         expected = reference.sql(sql).to_arrow_table()
         assert len(expected) > 0, title
-        if title in REJECTED:
-            ask(sql, status=400)
-        elif found := difference(pyarrow.ipc.open_stream(ask(sql, Accept=ARROW)).read_all(), expected):
+        if found := difference(pyarrow.ipc.open_stream(ask(sql, Accept=ARROW)).read_all(), expected):
             failures[title] = found
     assert not failures

@@ -86,7 +86,7 @@ impl CatalogTable {
         if catalog.is_http {
             fields = fields.iter().map(|it| Field::new(it.name(), it.data_type().clone(), true)).collect();
         }
-        // `DataFusion` plans a correlated scalar subquery without an aggregate only if it looks up a key.
+        // A query that groups by a key may select the other columns of its table.
         let key = table.columns.iter().position(|column| column.name == "oid");
         let keys = key.map(|index| Constraint::PrimaryKey(vec![index])).into_iter().collect();
         let schema = Arc::new(Schema::new(fields));

@@ -28,11 +28,14 @@ use crate::dialect::outputs::{Origin, Output, assign_names};
 use crate::dialect::parser::fill_template;
 use crate::dialect::postgres::with_whole_row;
 use crate::dialect::scope::{Scope, is_same_name};
-use crate::dialect::syntax::{as_path, contains, function_name, is_aggregate, quoted, with_fields};
+use crate::dialect::syntax::{
+    as_path, contains, function_name, is_aggregate, is_subquery, quoted, with_fields,
+};
 use crate::dialect::volatility::is_volatile;
 use crate::dialect::walk::{Step, rewrite_scope};
 use crate::dialect::wildcards::{check_wildcard_argument, wildcard_columns, wildcard_outputs};
 use crate::error::{invalid_name, invalid_query, rejected};
+use crate::outer_references::{is_correlated, subquery_of};
 use crate::semantics::Semantics;
 
 pub(super) struct Binder<'s> {
@@ -479,22 +482,10 @@ fn is_window(expr: &Expr) -> bool {
 }
 
 fn has_correlated_subquery(expr: &Expr, plan: &mut PlanExpr<'_>) -> Result<bool> {
-    use logical_expr::Expr::{Exists, InSubquery, ScalarSubquery, SetComparison};
-    if !contains(expr, |expr| {
-        matches!(expr, Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. })
-    })? {
+    if !contains(expr, is_subquery)? {
         return Ok(false);
     }
-    plan(expr.clone())?.exists(|expr| {
-        let subquery = match expr {
-            ScalarSubquery(subquery) => subquery,
-            Exists(exists) => &exists.subquery,
-            InSubquery(membership) => &membership.subquery,
-            SetComparison(comparison) => &comparison.subquery,
-            _ => return Ok(false),
-        };
-        Ok(!subquery.outer_ref_columns.is_empty())
-    })
+    plan(expr.clone())?.exists(|expr| subquery_of(expr).map_or(Ok(false), |it| is_correlated(&it.subquery)))
 }
 
 fn position_literal(index: usize) -> Expr {

@@ -24,8 +24,8 @@ use engine_rows::{
 
 use crate::dialect::common_types::unify_expression;
 use crate::dialect::comparisons::Operand;
-use crate::dialect::grouped_subqueries::name_subqueries;
 use crate::dialect::json_path::plan_json_call;
+use crate::dialect::projected_subqueries::name_subqueries;
 use crate::dialect::series::{self, SERIES_FUNCTIONS};
 use crate::dialect::temporal::{self, INTERVAL, LOCAL_TIMESTAMP, interval_key};
 use crate::dialect::udf::placeholder;
@@ -143,6 +143,8 @@ impl ExprPlanner for CallPlanner {
             return Err(invalid_query(format!("{} takes no {clause}", raw.func_def.name())));
         }
         name_casts(&mut raw.args);
+        let keys = raw.partition_by.iter_mut().chain(raw.order_by.iter_mut().map(|key| &mut key.expr));
+        raw.args.iter_mut().chain(raw.filter.as_deref_mut()).chain(keys).for_each(name_subqueries);
         if let Some(percentile) = exact_percentile(raw.func_def.name(), &raw.args, raw.distinct, false) {
             raw.func_def = WindowFunctionDefinition::AggregateUDF(percentile);
         } else if raw.distinct && raw.func_def.name() == "avg" {

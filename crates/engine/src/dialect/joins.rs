@@ -3,25 +3,31 @@
 use std::iter;
 use std::sync::Arc;
 
+use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{TableReference, internal_err};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::logical_expr::planner::RelationPlannerContext;
-use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder};
+use datafusion::logical_expr::{LogicalPlan, LogicalPlanBuilder, ident, lit};
 use datafusion::sql::sqlparser::ast::{
-    BinaryOperator, Expr, FunctionArg, FunctionArgExpr, Ident, Join, JoinConstraint, JoinOperator,
-    SelectItem, SetExpr, TableAlias, TableFactor, TableWithJoins, Value,
+    Expr, FunctionArg, FunctionArgExpr, Ident, Join, JoinConstraint, JoinOperator, SelectItem, SetExpr,
+    TableAlias, TableFactor, TableWithJoins, Value,
 };
 use engine_rows::postgres::json::entry_fields;
 use engine_rows::postgres::sql_error;
 use engine_rows::query_error;
 
 use crate::catalog::hidden_columns;
+use crate::dialect::asof;
 use crate::dialect::outputs::rename_columns;
 use crate::dialect::parser::fill_template;
 use crate::dialect::planner::SelectPlanner;
 use crate::dialect::scope::{Column, SCALAR_COLUMN, Scope, is_same_name};
-use crate::dialect::syntax::{derived_table, query_of, quoted, select_all, single_table, with_fields};
+use crate::dialect::syntax::{
+    conjunction, derived_table, query_of, quoted, select_all, single_table, with_fields,
+};
 use crate::error::invalid_query;
+use crate::outer_references::{as_subquery, is_correlated};
+use crate::plans::{columns, extended, filtered, hidden_name, projected};
 use crate::semantics::Semantics;
 
 const CROSS_JOIN: JoinOperator = JoinOperator::CrossJoin(JoinConstraint::None);
@@ -91,6 +97,11 @@ impl SelectPlanner {
         if let TableFactor::NestedJoin { table_with_joins, .. } = factor {
             return self.plan_tables(*table_with_joins, context);
         }
+        // The arguments of a table function can use the outer queries.
+        if let TableFactor::Table { args: Some(arguments), .. } = &mut factor {
+            self.binder(Arc::default()).bind_inputs(arguments)?;
+        }
+
         let is_postgres = Semantics::of(&self.state) == Semantics::Postgres;
         let is_function =
             matches!(factor, TableFactor::Table { args: Some(_), .. } | TableFactor::Function { .. });
@@ -127,7 +138,7 @@ impl SelectPlanner {
             // `DataFusion` plans a lateral subquery only as part of a join.
             let both = nested_join(self.as_table(left.plan.clone()), new_join(join.relation, CROSS_JOIN));
             match self.within(&Arc::new(left.scope.clone()), || context.plan(both))? {
-                LogicalPlan::Join(both) => Input::new(Arc::unwrap_or_clone(both.right)),
+                LogicalPlan::Join(both) => Input::new(marked_as_lateral(Arc::unwrap_or_clone(both.right))?),
                 _ => return internal_err!("a lateral join is no join"),
             }
         };
@@ -141,13 +152,25 @@ impl SelectPlanner {
         mut operator: JoinOperator,
         context: &mut dyn RelationPlannerContext,
     ) -> Result<Input> {
+        operator = match operator {
+            JoinOperator::Semi(constraint) => JoinOperator::LeftSemi(constraint),
+            JoinOperator::Anti(constraint) => JoinOperator::LeftAnti(constraint),
+            other => other,
+        };
+        let is_inner_asof = asof::is_inner(&operator);
+        let has_using = matches!(operator, JoinOperator::AsOf { constraint: JoinConstraint::Using(_), .. });
+
         let both = Arc::new(Scope { columns: [&left.scope.columns[..], &right.scope.columns].concat() });
         self.binder(Arc::clone(&both)).bind_inputs(&mut operator)?;
         merge_keys(&mut left.scope, &mut right.scope, &mut operator, Semantics::of(&self.state))?;
+        asof::move_inequality(&mut operator, has_using, &mut |operand| {
+            context.sql_to_expr(operand.clone(), right.plan.schema()).is_ok_and(|it| it.any_column_refs())
+        })?;
+
         if keeps_right_rows(&operator) {
             left.scope.mark_as_padded();
         }
-        if keeps_left_rows(&operator) {
+        if keeps_left_rows(&operator) && !is_inner_asof {
             right.scope.mark_as_padded();
         }
         let columns = match operator {
@@ -157,8 +180,18 @@ impl SelectPlanner {
             }
             _ => [left.scope.columns, right.scope.columns].concat(),
         };
-        let join = nested_join(self.as_table(left.plan), new_join(self.as_table(right.plan), operator));
-        Ok(Input { plan: self.within(&both, || context.plan(join))?, scope: Scope { columns } })
+        let scope = Scope { columns };
+
+        let mut plan_join = |right| {
+            let join = nested_join(
+                self.as_table(left.plan.clone()),
+                new_join(self.as_table(right), operator.clone()),
+            );
+            self.within(&both, || context.plan(join))
+        };
+        let plan =
+            if is_inner_asof { only_matches(right.plan, &mut plan_join)? } else { plan_join(right.plan)? };
+        Ok(Input { plan, scope })
     }
 
     /// Plans `left, unnest(list)` as `SELECT *, unnest(list) FROM left`, the only form in which `DataFusion` can unnest a
@@ -226,6 +259,29 @@ impl SelectPlanner {
         }
         Ok(Input { plan, scope })
     }
+}
+
+/// Plans a left join with `right`, and drops the rows that have no match.
+fn only_matches(
+    right: LogicalPlan,
+    plan_join: &mut dyn FnMut(LogicalPlan) -> Result<LogicalPlan>,
+) -> Result<LogicalPlan> {
+    let marker = hidden_name("matched");
+    let joined = plan_join(extended(right, [lit(true).alias(&marker)])?)?;
+    let mut outputs = columns(joined.schema());
+    outputs.pop();
+    projected(filtered(joined, [ident(marker).is_not_null()])?, outputs)
+}
+
+/// Marks a table that uses the outer row. `DataFusion` misses one that does so only in its own subqueries.
+fn marked_as_lateral(table: LogicalPlan) -> Result<LogicalPlan> {
+    if !is_correlated(&table)? {
+        return Ok(table);
+    }
+    let mark = |rows| Ok(Transformed::yes(LogicalPlan::Subquery(as_subquery(rows))));
+    let marked =
+        if matches!(table, LogicalPlan::SubqueryAlias(_)) { table.map_children(mark)? } else { mark(table)? };
+    Ok(marked.data)
 }
 
 /// Applies an alias that may name only the first columns. `DataFusion` needs a name for each.
@@ -357,12 +413,7 @@ fn merge_keys(
         left.columns.insert(index, Column { table: None, value: fill_template(merged, &sides)?, ..left_key });
     }
 
-    let and = |left, right| Expr::BinaryOp {
-        left: Box::new(left),
-        op: BinaryOperator::And,
-        right: Box::new(right),
-    };
-    *constraint = equalities.into_iter().reduce(and).map_or(JoinConstraint::None, JoinConstraint::On);
+    *constraint = conjunction(equalities).map_or(JoinConstraint::None, JoinConstraint::On);
     Ok(())
 }
 

@@ -3,15 +3,16 @@
 //!
 //! | stage | modules | job |
 //! |---|---|---|
-//! | parsing | `parser`, `shorthands` | the grammar |
+//! | parsing | `parser`, `shorthands`, `asof`, `materialized` | the grammar |
 //! | syntax tree | `relations`, `unsupported`, `parameters`, `macros`, `operators` | rewrites that need neither scopes nor types |
 //! | planning a `SELECT` | `planner`, `joins`, `scope`, `binder`, `wildcards`, `outputs` | resolves names, and names the outputs |
 //! | planning an expression | `struct_fields`, `expr_planner`, `calls`, `series` | rewrites that depend on types |
-//! | after planning | `common_types`, `analyzer`, `keys`, `subquery_order`, `grouped_subqueries` | rewrites for which `DataFusion` has no hook |
+//! | after planning | `common_types`, `analyzer`, `keys`, `subquery_order`, `projected_subqueries` | rewrites for which `DataFusion` has no hook |
 //!
 //! All of that is valid for any client. `semantics` adds the meanings of `DuckDB` or those of `postgres`.
 
 mod analyzer;
+mod asof;
 mod binder;
 mod calls;
 mod common_types;
@@ -19,17 +20,18 @@ mod comparisons;
 mod duckdb_operators;
 mod expr_planner;
 mod frames;
-mod grouped_subqueries;
 mod joins;
 mod json_path;
 mod keys;
 mod macros;
+mod materialized;
 mod operators;
 mod outputs;
 mod parameters;
 mod parser;
 mod planner;
 mod postgres;
+mod projected_subqueries;
 mod regexes;
 mod relations;
 mod rounding;
@@ -62,6 +64,7 @@ use datafusion::sql::parser::Statement as Parsed;
 use datafusion::sql::sqlparser::ast::Statement;
 
 use crate::semantics::Semantics;
+use crate::subplans::inline_ctes;
 
 pub(crate) use crate::dialect::macros::macro_names;
 pub(crate) use crate::dialect::outputs::result_name;
@@ -73,7 +76,8 @@ pub(crate) use crate::dialect::postgres::parameters::{
 };
 pub(crate) use crate::dialect::postgres::{parse_postgres, tokenize_postgres};
 pub(crate) use crate::dialect::relations::{Relation, resolve_relations};
-pub(crate) use crate::dialect::subquery_order::has_sorted_subquery;
+pub(crate) use crate::dialect::subquery_order::{has_sorted_subquery, without_unused_sorts};
+pub(crate) use crate::dialect::udf::from_kernel;
 pub(crate) use crate::dialect::wildcards::has_wildcard;
 
 /// Adds the dialect to a session whose configuration, planners and rules are set. The dialect's come before those.
@@ -123,14 +127,18 @@ pub(crate) async fn plan(
     }
     unsupported::check(&mut statement)?;
     semantics.rewrite(&mut statement)?;
-    relations::materialize_volatile_ctes(&mut statement)?;
+    let requested = relations::materialize_ctes(&mut statement)?;
     planner::prepare(&mut statement, semantics)?;
     state.register_relation_planner(Arc::new(planner::SelectPlanner::new(state.clone())))?;
     let plan = state.statement_to_plan(Parsed::Statement(Box::new(statement))).await?;
-    let plan = subquery_order::without_unused_sorts(planner::without_wrappers(plan)?)?;
-    let plan = subquery_order::with_projected_keys(plan)?;
-    let plan = grouped_subqueries::with_projected_subqueries(plan)?;
+    let plan = without_unused_sorts(planner::without_wrappers(inline_ctes(plan, &requested)?)?)?;
+    let plan = projected_subqueries::with_projected_subqueries(plan)?;
     outputs::with_unique_names(plan, semantics)
+}
+
+/// Applies the rules of the dialect, and coerces all types.
+pub(crate) fn apply_analyzer_rules(plan: LogicalPlan, state: &SessionState) -> Result<LogicalPlan> {
+    state.analyzer().rules.iter().try_fold(plan, |plan, rule| rule.analyze(plan, state.config_options()))
 }
 
 pub(crate) fn is_read_only(plan: &LogicalPlan) -> bool {

@@ -5,7 +5,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use datafusion::common::{Column, DFSchema};
+use datafusion::common::{Column, DFSchema, TableReference};
 use datafusion::error::Result;
 use datafusion::logical_expr::{self, LogicalPlan, LogicalPlanBuilder};
 use datafusion::sql::sqlparser::ast::{
@@ -42,16 +42,26 @@ pub(super) struct Output {
     pub(super) final_name: String,
     /// The name during planning.
     pub(super) label: String,
+    /// Whether it is a column of an outer query.
+    is_outer: bool,
 }
 
 impl Output {
     pub(super) fn new(expr: Expr, origin: Origin, name: &str) -> Output {
-        Output { expr, origin, name: name.to_owned(), final_name: name.to_owned(), label: name.to_owned() }
+        Output {
+            expr,
+            origin,
+            name: name.to_owned(),
+            final_name: name.to_owned(),
+            label: name.to_owned(),
+            is_outer: false,
+        }
     }
 
     /// Returns whether it is a column of a table under that column's own name.
     pub(super) fn is_plain_column(&self) -> bool {
-        matches!(&self.expr, Expr::CompoundIdentifier(path)
+        !self.is_outer
+            && matches!(&self.expr, Expr::CompoundIdentifier(path)
             if path.last().is_some_and(|column| column.value == self.final_name))
     }
 
@@ -92,6 +102,15 @@ impl Visitor for ExpressionNamer {
 
 /// Sets the final name and the label of each output. `input` is the schema of the `FROM` clause.
 pub(super) fn assign_names(outputs: &mut [Output], input: &DFSchema, semantics: Semantics) {
+    for output in outputs.iter_mut() {
+        if let Expr::CompoundIdentifier(path) = &output.expr
+            && let [.., table, name] = &path[..]
+        {
+            let column = Column::new(Some(TableReference::bare(table.value.as_str())), &name.value);
+            output.is_outer = !input.has_column(&column);
+        }
+    }
+
     let names_from = |origin| -> HashSet<String> {
         outputs
             .iter()

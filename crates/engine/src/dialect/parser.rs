@@ -9,6 +9,8 @@ use datafusion::sql::sqlparser::keywords::{Keyword, RESERVED_FOR_TABLE_ALIAS};
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 
+use crate::dialect::asof::with_match_conditions;
+use crate::dialect::materialized::MaterializedCtes;
 use crate::dialect::shorthands::{expand_shorthands, keyword};
 use crate::dialect::walk::rewrite_exprs;
 use crate::error::invalid_query;
@@ -178,10 +180,12 @@ pub(crate) fn parse(sql: &str) -> Result<Statement> {
 }
 
 pub(super) fn parse_statement(grammar: &dyn Dialect, tokens: Vec<TokenWithSpan>) -> Result<Statement> {
-    let tokens = expand_shorthands(tokens);
+    let mut tokens = with_match_conditions(expand_shorthands(tokens));
+    let materialized = MaterializedCtes::take_from(&mut tokens);
+
     let mut statements = Parser::new(grammar).with_tokens_with_locations(tokens).parse_statements()?;
     match (statements.pop(), statements.len()) {
-        (Some(statement), 0) => Ok(statement),
+        (Some(mut statement), 0) => materialized.mark(&mut statement).map(|()| statement),
         (Some(_), others) => {
             Err(invalid_query(format!("a query must be one statement, but this text has {}", others + 1)))
         }

@@ -5,7 +5,7 @@
 //! are known. The hook hands a finished plan back to `DataFusion` as `TABLE(index)`.
 
 use std::sync::{Arc, Mutex};
-use std::{mem, ptr};
+use std::{iter, mem, ptr};
 
 use datafusion::common::internal_datafusion_err;
 use datafusion::common::tree_node::Transformed;
@@ -26,8 +26,10 @@ use crate::dialect::parser::parse_select;
 use crate::dialect::postgres::plan_set_operation;
 use crate::dialect::relations::table_names;
 use crate::dialect::scope::{Scope, is_same_name};
+use crate::dialect::series;
 use crate::dialect::syntax::{
-    derived_table, field_access, query_of, select_all, set_operations, single_table, table_alias,
+    as_path, call_of, contains, derived_table, field_access, is_subquery, query_of, select_all,
+    set_operations, single_table, table_alias,
 };
 use crate::dialect::walk::{Visitor, walk};
 use crate::ipc::locked;
@@ -197,8 +199,17 @@ impl Visitor for Preparer {
         Ok(())
     }
 
-    /// In `a.b[1].c`, the names before the first subscript form a path. The later ones can only be struct fields.
     fn enter_expr(&mut self, expr: &mut Expr) -> Result<()> {
+        // `DataFusion` plans the elements of a list literal without the CTEs and the outer queries.
+        let needs_context = |part: &Expr| as_path(part).is_some() || is_subquery(part);
+        if matches!(expr, Expr::Array(_))
+            && contains(expr, needs_context)?
+            && let Expr::Array(list) = expr
+        {
+            *expr = call_of("make_array", mem::take(&mut list.elem));
+        }
+
+        // In `a.b[1].c`, the names before the first subscript form a path. The later ones can only be struct fields.
         let Expr::CompoundFieldAccess { root, access_chain } = expr else { return Ok(()) };
         if let Expr::Identifier(first) = &**root {
             let mut path = vec![first.clone()];
@@ -214,6 +225,13 @@ impl Visitor for Preparer {
             }
         }
         Ok(())
+    }
+
+    fn enter_select(&mut self, select: &mut Select) -> Result<()> {
+        let tables = select.from.iter_mut().flat_map(|tables| {
+            iter::once(&mut tables.relation).chain(tables.joins.iter_mut().map(|join| &mut join.relation))
+        });
+        tables.skip(1).try_for_each(series::as_lateral_subquery)
     }
 
     fn leave_select(&mut self, select: &mut Select) -> Result<()> {

@@ -1,15 +1,12 @@
 //! The table references of a statement. They are resolved before planning, because the server must send each table.
 
-use std::collections::HashSet;
-
 use datafusion::error::Result;
 use datafusion::sql::sqlparser::ast::{
-    CteAsMaterialized, Expr, Ident, ObjectName, ObjectNamePart, Query, Statement, TableFactor,
+    CteAsMaterialized, Ident, ObjectName, ObjectNamePart, Query, Statement, TableFactor,
 };
 
 use crate::dialect::scope::is_same_name;
 use crate::dialect::syntax::table_alias;
-use crate::dialect::volatility::is_volatile;
 use crate::dialect::walk::{Visitor, walk};
 use crate::error::{invalid_query, unsupported};
 
@@ -91,31 +88,25 @@ impl Visitor for Resolver<'_> {
     }
 }
 
-/// Materializes each CTE that calls a volatile function and is read more than once. `DataFusion` would inline it, so
-/// that each reference sees other random values.
-pub(super) fn materialize_volatile_ctes(statement: &mut Statement) -> Result<()> {
-    walk(statement, &mut Materializer)
+/// Marks each CTE as materialized, so that the plan shows its reads. Returns the names of those that the query marks.
+pub(super) fn materialize_ctes(statement: &mut Statement) -> Result<Vec<String>> {
+    let mut materializer = Materializer::default();
+    walk(statement, &mut materializer)?;
+    Ok(materializer.requested)
 }
 
-struct Materializer;
+#[derive(Default)]
+struct Materializer {
+    requested: Vec<String>,
+}
 
 impl Visitor for Materializer {
     fn enter_query(&mut self, query: &mut Query) -> Result<()> {
-        let references = if query.with.is_some() { table_names(query)? } else { Vec::new() };
-        let Some(with) = &mut query.with else { return Ok(()) };
-        // The volatile CTEs that are read once. They make the CTE that reads them volatile.
-        let mut inlined = HashSet::new();
-        for cte in &mut with.cte_tables {
-            if !is_volatile(&Expr::Subquery(cte.query.clone()))
-                && !table_names(&mut cte.query)?.iter().any(|name| inlined.contains(name))
+        for cte in query.with.iter_mut().flat_map(|with| &mut with.cte_tables) {
+            if cte.materialized.replace(CteAsMaterialized::Materialized)
+                == Some(CteAsMaterialized::Materialized)
             {
-                continue;
-            }
-            let name = &cte.alias.name.value;
-            if with.recursive || references.iter().filter(|reference| *reference == name).count() > 1 {
-                cte.materialized.get_or_insert(CteAsMaterialized::Materialized);
-            } else {
-                inlined.insert(name.clone());
+                self.requested.push(cte.alias.name.value.clone());
             }
         }
         Ok(())

@@ -9,11 +9,15 @@ use datafusion::logical_expr::planner::{
     PlannedRelation, RelationPlanner, RelationPlannerContext, RelationPlanning,
 };
 use datafusion::logical_expr::{Expr, ExprSchemable, LogicalPlan, LogicalPlanBuilder, cast};
-use datafusion::sql::sqlparser::ast::{FunctionArg, FunctionArgExpr, TableFactor, TableFunctionArgs};
-use engine_rows::{is_string, query_error};
+use datafusion::sql::sqlparser::ast::{
+    FunctionArg, FunctionArgExpr, Ident, SetExpr, TableFactor, TableFunctionArgs, TableWithJoins,
+};
+use engine_rows::is_string;
 
 use crate::dialect::analyzer::rewrite_constant;
 use crate::dialect::comparisons::Operand;
+use crate::dialect::parser::parse_select;
+use crate::dialect::syntax::{as_path, contains, query_of, table_alias};
 use crate::dialect::temporal::INTERVAL;
 use crate::error::invalid_query;
 
@@ -31,30 +35,57 @@ impl RelationPlanner for SeriesPlanner {
         relation: TableFactor,
         context: &mut dyn RelationPlannerContext,
     ) -> Result<RelationPlanning> {
-        let TableFactor::Table { name, args: Some(arguments), alias, with_ordinality, .. } = &relation else {
+        let TableFactor::Table { name, args: Some(arguments), alias, .. } = &relation else {
             return Ok(RelationPlanning::Original(Box::new(relation)));
         };
         let name = name.to_string().to_lowercase();
         if !SERIES_FUNCTIONS.contains(&name.as_str()) {
             return Ok(RelationPlanning::Original(Box::new(relation)));
         }
-        if *with_ordinality {
-            return Err(query_error(
-                format!("{name} takes no WITH ORDINALITY"),
-                "select row_number() OVER ()",
-            ));
-        }
-        let planned = plan_arguments(&name, arguments, &format!("unnest({name}(…))"), context)?;
+        let planned = plan_arguments(&name, arguments, context)?;
         let plan = plan_series(&name, coerce_arguments(planned, &DFSchema::empty()), context)?;
         Ok(RelationPlanning::Planned(Box::new(PlannedRelation::new(plan, alias.clone()))))
     }
 }
 
-/// Plans the arguments of a call in `FROM`. `in_select` is how a `SELECT` list spells it, for the hint.
+/// Turns a series whose arguments have columns into a `LATERAL` subquery, which can see the tables before it.
+pub(super) fn as_lateral_subquery(factor: &mut TableFactor) -> Result<()> {
+    let (name, arguments, alias) = match factor {
+        TableFactor::Table { name, args: Some(arguments), alias, .. } => (name, &arguments.args, alias),
+        TableFactor::Function { name, args, alias, .. } => (name, &*args, alias),
+        _ => return Ok(()),
+    };
+    let function = name.to_string().to_lowercase();
+    if !SERIES_FUNCTIONS.contains(&function.as_str()) {
+        return Ok(());
+    }
+    let mut has_column = false;
+    for argument in arguments {
+        if let FunctionArg::Unnamed(FunctionArgExpr::Expr(value)) = argument {
+            has_column |= contains(value, |part| as_path(part).is_some())?;
+        }
+    }
+    if !has_column {
+        return Ok(());
+    }
+
+    let mut rows = parse_select(&format!("SELECT * FROM {function}()"))?;
+    if let [TableWithJoins { relation: TableFactor::Table { args, alias: own_alias, .. }, .. }] =
+        &mut rows.from[..]
+    {
+        *args = Some(TableFunctionArgs { args: arguments.clone(), settings: None });
+        own_alias.clone_from(alias);
+    }
+    let name = alias.take().map_or_else(|| Ident::new(function), |alias| alias.name);
+    let subquery = query_of(SetExpr::Select(Box::new(rows)));
+    *factor = TableFactor::Derived { lateral: true, subquery, alias: Some(table_alias(name)), sample: None };
+    Ok(())
+}
+
+/// Plans the arguments of a call in `FROM`.
 pub(super) fn plan_arguments(
     name: &str,
     arguments: &TableFunctionArgs,
-    in_select: &str,
     context: &mut dyn RelationPlannerContext,
 ) -> Result<Vec<Expr>> {
     let mut planned = Vec::new();
@@ -64,12 +95,6 @@ pub(super) fn plan_arguments(
         };
         planned.push(context.sql_expr_to_logical_expr(argument.clone(), &DFSchema::empty())?);
     }
-    if planned.iter().any(|argument| argument.any_column_refs() || argument.contains_outer()) {
-        return Err(query_error(
-            format!("{name} in FROM cannot use the columns of another table"),
-            format!("write {in_select} in SELECT"),
-        ));
-    }
     Ok(planned)
 }
 
@@ -78,10 +103,11 @@ pub(super) fn plan_series(
     arguments: Vec<Expr>,
     context: &dyn RelationPlannerContext,
 ) -> Result<LogicalPlan> {
-    let has_subquery = |argument: &Expr| {
-        matches!(argument.exists(|expr| Ok(matches!(expr, Expr::ScalarSubquery(_)))), Ok(true))
+    let is_variable = |argument: &Expr| {
+        argument.contains_outer()
+            || matches!(argument.exists(|expr| Ok(matches!(expr, Expr::ScalarSubquery(_)))), Ok(true))
     };
-    if arguments.iter().any(has_subquery) {
+    if arguments.iter().any(is_variable) {
         // The table function streams its rows, but needs its bounds while planning. The scalar function builds a list.
         let function = if name == "range" { range_udf() } else { gen_series_udf() };
         return unnested(function.call(arguments));

@@ -1,12 +1,11 @@
 //! Keeps the `ORDER BY` of a subquery, so that `LIMIT`, `list` or `row_number() OVER ()` see its rows in that order.
 
-use std::mem;
 use std::sync::Arc;
 
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::config::ConfigOptions;
 use datafusion::error::Result;
-use datafusion::logical_expr::{Distinct, Expr, LogicalPlan, LogicalPlanBuilder, ident};
+use datafusion::logical_expr::{Distinct, Expr, LogicalPlan};
 use datafusion::physical_expr::Distribution;
 use datafusion::physical_optimizer::PhysicalOptimizerRule;
 use datafusion::physical_optimizer::output_requirements::OutputRequirementExec;
@@ -17,7 +16,7 @@ use datafusion::physical_plan::sorts::sort::SortExec;
 const COMMUTATIVE_AGGREGATES: [&str; 5] = ["count", "sum", "avg", "min", "max"];
 
 /// Removes the sorts that only feed an aggregate such as `count(*)` without groups.
-pub(super) fn without_unused_sorts(plan: LogicalPlan) -> Result<LogicalPlan> {
+pub(crate) fn without_unused_sorts(plan: LogicalPlan) -> Result<LogicalPlan> {
     let is_commutative = |call: &Expr| matches!(call.clone().unalias(), Expr::AggregateFunction(call) if COMMUTATIVE_AGGREGATES.contains(&call.func.name()));
     let rewritten = plan.transform_down_with_subqueries(|node| match &node {
         LogicalPlan::Aggregate(aggregate)
@@ -40,29 +39,6 @@ fn without_top_sort(plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
         }
         _ => Ok(Transformed::no(plan)),
     }
-}
-
-/// Computes a sort key that has `IN (…)` or `EXISTS` before the sort, where `DataFusion` allows such a subquery.
-pub(super) fn with_projected_keys(plan: LogicalPlan) -> Result<LogicalPlan> {
-    let has_subquery = |key: &Expr| {
-        let is_subquery =
-            |expr: &Expr| matches!(expr, Expr::InSubquery(_) | Expr::Exists(_) | Expr::SetComparison(_));
-        matches!(key.exists(|expr| Ok(is_subquery(expr))), Ok(true))
-    };
-    let rewritten = plan.transform_up_with_subqueries(|node| match node {
-        LogicalPlan::Sort(mut sort) if sort.expr.iter().any(|key| has_subquery(&key.expr)) => {
-            let columns: Vec<_> = sort.input.schema().columns().into_iter().map(Expr::Column).collect();
-            let mut inputs = columns.clone();
-            for key in sort.expr.iter_mut().filter(|key| has_subquery(&key.expr)) {
-                let label = format!("#sort_key{}", inputs.len());
-                inputs.push(mem::replace(&mut key.expr, ident(&label)).alias(label));
-            }
-            let keyed = LogicalPlanBuilder::from(sort.input).project(inputs)?;
-            keyed.sort_with_limit(sort.expr, sort.fetch)?.project(columns)?.build().map(Transformed::yes)
-        }
-        other => Ok(Transformed::no(other)),
-    })?;
-    Ok(rewritten.data)
 }
 
 /// Returns whether a derived table or CTE is sorted. Such a plan must run on one partition to keep that order.

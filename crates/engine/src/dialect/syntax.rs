@@ -5,8 +5,9 @@ use std::{iter, slice};
 use datafusion::error::Result;
 use datafusion::execution::SessionState;
 use datafusion::sql::sqlparser::ast::{
-    AccessExpr, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident,
-    Query, Select, SetExpr, SetOperator, SetQuantifier, TableAlias, TableFactor, TableWithJoins, Value,
+    AccessExpr, BinaryOperator, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentList,
+    FunctionArguments, Ident, Query, Select, SetExpr, SetOperator, SetQuantifier, TableAlias, TableFactor,
+    TableWithJoins, Value,
 };
 
 use crate::dialect::parser::parse_select;
@@ -66,6 +67,15 @@ pub(super) fn with_fields(root: Expr, fields: &[Ident]) -> Expr {
     Expr::CompoundFieldAccess { root: Box::new(root), access_chain }
 }
 
+pub(super) fn conjunction(conditions: Vec<Expr>) -> Option<Expr> {
+    let and = |left, right| Expr::BinaryOp {
+        left: Box::new(left),
+        op: BinaryOperator::And,
+        right: Box::new(right),
+    };
+    conditions.into_iter().reduce(and)
+}
+
 pub(super) fn table_alias(name: Ident) -> TableAlias {
     TableAlias { explicit: true, name, columns: Vec::new(), at: None }
 }
@@ -114,6 +124,10 @@ pub(super) fn set_operations(body: &SetExpr) -> impl Iterator<Item = (SetOperato
 /// Returns the name under which a called function is registered.
 pub(super) fn function_name(call: &Function) -> String {
     call.name.to_string().replace('"', "").to_lowercase()
+}
+
+pub(super) fn is_subquery(expr: &Expr) -> bool {
+    matches!(expr, Expr::Subquery(_) | Expr::Exists { .. } | Expr::InSubquery { .. })
 }
 
 pub(super) fn is_aggregate(expr: &Expr, state: &SessionState) -> bool {

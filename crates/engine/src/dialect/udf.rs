@@ -18,7 +18,7 @@ type Kernel<const N: usize> = fn([&ArrayRef; N]) -> Result<ArrayRef>;
 /// kernel gets have the same length.
 ///
 /// Functions with the same name and inputs are equal, so the planner recognises an expression that a query repeats.
-pub(super) fn from_kernel<const N: usize>(
+pub(crate) fn from_kernel<const N: usize>(
     name: &'static str,
     inputs: [DataType; N],
     output: DataType,

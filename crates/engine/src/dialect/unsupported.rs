@@ -7,15 +7,15 @@ use std::iter;
 
 use datafusion::error::Result;
 use datafusion::sql::sqlparser::ast::{
-    Cte, Expr, Function, FunctionArg, FunctionArguments, GroupByExpr, JoinOperator, Query, Select, SetExpr,
-    SetOperator, SetQuantifier, Statement, TableAlias, TableFactor, TableWithJoins,
+    Cte, Expr, Function, FunctionArg, FunctionArguments, GroupByExpr, Join, JoinOperator, Query, Select,
+    SetExpr, SetOperator, SetQuantifier, Statement, TableAlias, TableFactor, TableWithJoins,
 };
 use engine_rows::query_error;
 
 use crate::dialect::scope::is_same_name;
 use crate::dialect::syntax::set_operations;
 use crate::dialect::walk::{Visitor, walk};
-use crate::error::invalid_query;
+use crate::error::{ORDINALITY_HINT, PIVOT_HINT, SAMPLE_HINT, UNPIVOT_HINT, invalid_query};
 
 /// The join kinds of other dialects that the parser takes for an alias of the table before them.
 const UNKNOWN_JOIN_KINDS: [&str; 4] = ["POSITIONAL", "PASTE", "ANY", "ALL"];
@@ -66,7 +66,10 @@ impl Visitor for Checker {
         match set_operations(body)
             .find(|(op, quantifier)| *op != SetOperator::Union && *quantifier == SetQuantifier::All)
         {
-            Some((op, _)) => Err(invalid_query(format!("{op} works here only without ALL"))),
+            Some((op, _)) => Err(query_error(
+                format!("{op} works here only without ALL"),
+                "to keep duplicates, add row_number() OVER (PARTITION BY all columns) to both sides",
+            )),
             None => Ok(()),
         }
     }
@@ -146,15 +149,15 @@ impl Visitor for Checker {
                 check_join_kinds(table_with_joins)?;
                 (false, false)
             }
-            TableFactor::Pivot { .. } => return reject(&[(true, "PIVOT", "write aggregates with FILTER")]),
-            TableFactor::Unpivot { .. } => return reject(&[(true, "UNPIVOT", "write UNION ALL")]),
+            TableFactor::Pivot { .. } => return reject(&[(true, "PIVOT", PIVOT_HINT)]),
+            TableFactor::Unpivot { .. } => return reject(&[(true, "UNPIVOT", UNPIVOT_HINT)]),
             _ => return Err(invalid_query("FROM takes tables, table functions, subqueries and joins")),
         };
 
-        if has_sample {
-            return Err(invalid_query("a table cannot be sampled: write WHERE random() < 0.1"));
-        }
-        reject(&[(has_ordinality, "WITH ORDINALITY", "write row_number() OVER (…)")])?;
+        reject(&[
+            (has_sample, "TABLESAMPLE", SAMPLE_HINT),
+            (has_ordinality, "WITH ORDINALITY", ORDINALITY_HINT),
+        ])?;
         if let Some(alias) = alias_of(factor) {
             check_alias(alias)?;
         }
@@ -213,14 +216,10 @@ fn check_alias(alias: &TableAlias) -> Result<()> {
 }
 
 fn check_join_kinds(tables: &TableWithJoins) -> Result<()> {
-    use JoinOperator::{Anti, CrossApply, OuterApply, Semi};
-    for join in &tables.joins {
-        reject(&[
-            (matches!(join.join_operator, Semi(_)), "SEMI JOIN", "write WHERE EXISTS (…)"),
-            (matches!(join.join_operator, Anti(_)), "ANTI JOIN", "write WHERE NOT EXISTS (…)"),
-            (matches!(join.join_operator, CrossApply | OuterApply), "APPLY", "write JOIN LATERAL"),
-        ])?;
-    }
+    let is_apply =
+        |join: &Join| matches!(join.join_operator, JoinOperator::CrossApply | JoinOperator::OuterApply);
+    reject(&[(tables.joins.iter().any(is_apply), "APPLY", "write JOIN LATERAL (…) ON true")])?;
+
     let factors = iter::once(&tables.relation).chain(tables.joins.iter().map(|join| &join.relation));
     for alias in factors.take(tables.joins.len()).filter_map(alias_of) {
         if let Some(kind) = UNKNOWN_JOIN_KINDS.iter().find(|kind| is_same_name(kind, &alias.name.value))

@@ -2,29 +2,24 @@
 
 use query_wire::{QueryError, QueryErrorKind};
 
+use crate::error::constructs::ASOF_HINT;
+
 /// A part of `DataFusion`'s message, the message that replaces it, and a hint. The first match counts.
-const LIMITATIONS: [(&str, &str, &str); 11] = [
+const LIMITATIONS: [(&str, &str, &str); 14] = [
+    ("Unsupported LIMIT expression", VARIABLE_LIMIT, VARIABLE_LIMIT_HINT),
+    ("Unsupported OFFSET expression", VARIABLE_LIMIT, VARIABLE_LIMIT_HINT),
     (
-        "Correlated scalar subquery must be aggregated",
-        "a subquery that uses the outer row gives a value only with an aggregate, and without GROUP BY",
-        "put its output in any_value(…), or write a LEFT JOIN",
+        "but was used in [Values",
+        "IN, EXISTS, ANY and ALL with a subquery are not supported in VALUES",
+        "write SELECT … UNION ALL SELECT …",
     ),
-    (
-        "Accessing outer reference columns is not allowed",
-        "a subquery cannot use the outer row in the optional side of an outer join",
-        "join the outer table again inside the subquery, and compare its key with the outer row in WHERE",
-    ),
+    ("Each ASOF equality condition", ASOF_SIDES, ASOF_HINT),
+    ("ASOF MATCH_CONDITION left operand", ASOF_SIDES, ASOF_HINT),
+    ("ASOF ON accepts only", "the ON after MATCH_CONDITION takes only equalities", ASOF_HINT),
     (
         "Unary operator '-' only supports",
         "only signed numbers and intervals can be negated",
         "cast the value, as in -(rank() OVER (…))::BIGINT",
-    ),
-    (
-        "does not support logical expression OuterReferenceColumn",
-        "a LATERAL subquery can use the outer row only in WHERE, without LIMIT, and beside an aggregate only as \
-         inner = outer",
-        "compute values in the outer select list, and aggregates with LEFT JOIN and GROUP BY; for the first rows of each \
-         key, join a subquery that has row_number() OVER (PARTITION BY key ORDER BY …)",
     ),
     (
         "does not support logical expression",
@@ -54,8 +49,11 @@ const LIMITATIONS: [(&str, &str, &str); 11] = [
         "if it selects a column twice, sort by the first of the two",
     ),
 ];
-const ONE_LIST: &str = "unnest takes one list";
-const SEVERAL_LISTS_HINT: &str = "to pair the elements of several, write SELECT unnest(a), unnest(b)";
+const VARIABLE_LIMIT: &str = "LIMIT and OFFSET take only constants";
+const VARIABLE_LIMIT_HINT: &str = "write QUALIFY row_number() OVER (ORDER BY …) <= (SELECT …)";
+const ASOF_SIDES: &str = "each condition of an ASOF JOIN must compare its left table with its right one";
+const ONE_LIST: &str = "unnest takes one list, and no options";
+const SEVERAL_LISTS_HINT: &str = "to pair the elements of several, write SELECT unnest(a), unnest(b); for nested lists, write unnest(unnest(a))";
 
 pub(super) fn limitation_error(message: &str) -> Option<QueryError> {
     let (_, what, hint) = LIMITATIONS.iter().find(|(part, ..)| message.contains(part))?;

@@ -1,26 +1,34 @@
 //! Converts `DataFusion` errors into messages for users, with a position in the query and a "did you mean" hint.
 
+mod constructs;
 mod limitations;
 mod readable;
 mod sql_state;
 mod syntax;
+mod tokens;
 
 use datafusion::common::{Column, Diagnostic, SchemaError, Span};
 use datafusion::error::DataFusionError;
 use datafusion::sql::sqlparser::ast::Ident;
 use query_wire::{QueryError, QueryErrorKind};
 
+use crate::error::constructs::lambda_error;
 use crate::error::limitations::limitation_error;
 use crate::error::readable::readable;
 use crate::error::sql_state::sql_state;
-use crate::error::syntax::{invalid_limit_error, position_of, syntax_error};
+use crate::error::syntax::{invalid_limit_error, syntax_error};
+use crate::error::tokens::position_of;
+
+pub(crate) use crate::error::constructs::{
+    ASOF_HINT, ORDINALITY_HINT, PIVOT_HINT, SAMPLE_HINT, UNPIVOT_HINT, function_hint,
+};
 
 /// Messages are truncated to this length, because they may quote a whole query or value.
 const MESSAGE_CHARS_MAX: usize = 600;
 const LISTED_NAMES_MAX: usize = 20;
 
 /// Parts of `DataFusion`'s messages, each with the hint that such a message gets.
-const HINTS: [(&str, &str); 6] = [
+const HINTS: [(&str, &str); 8] = [
     ("exceeds the representable i64 range", TIMESTAMP_RANGE_HINT),
     ("can be represented as nanoseconds", TIMESTAMP_RANGE_HINT),
     ("WITH query name", "a CTE needs a name of its own, also in a nested WITH"),
@@ -29,6 +37,8 @@ const HINTS: [(&str, &str); 6] = [
         "duplicate unqualified field",
         "give the columns different aliases, in a subquery if they are group keys",
     ),
+    ("Too many columns", "select one column; to compare several, write EXISTS with a condition for each"),
+    ("Slice subscript requires", "write both bounds, as in tags[2:len(tags)]"),
     (" to UUID", "a UUID is a string here: cast it to VARCHAR"),
 ];
 const TIMESTAMP_RANGE_HINT: &str =
@@ -91,7 +101,7 @@ pub(crate) fn unknown_name<'k>(
     name: &str,
     candidates: impl Iterator<Item = &'k str>,
 ) -> DataFusionError {
-    let error = QueryError { hint: suggestion(name, candidates), ..error };
+    let error = QueryError { hint: error.hint.clone().or_else(|| suggestion(name, candidates)), ..error };
     DataFusionError::External(Box::new(UnknownNameError { error, name: name.to_owned() }))
 }
 
@@ -127,6 +137,12 @@ fn did_you_mean<'k>(name: &str, candidates: impl Iterator<Item = &'k str>) -> Op
 pub(crate) fn from_datafusion(error: &DataFusionError, sql: &str, functions: &[&str]) -> QueryError {
     let error = error.iter().next().unwrap_or(error);
     let mut converted = convert(error, sql, functions);
+    if converted.cause == QueryErrorKind::Query
+        && let Some(error) = lambda_error(sql)
+    {
+        return error;
+    }
+
     if converted.hint.is_none() {
         converted.hint =
             HINTS.iter().find(|(part, _)| converted.what.contains(part)).map(|(_, hint)| (*hint).to_owned());
@@ -172,7 +188,7 @@ fn convert(error: &DataFusionError, sql: &str, functions: &[&str]) -> QueryError
                     ..QueryError::new(QueryErrorKind::Query, format!("{name} takes other arguments"))
                 };
             }
-            let hint = did_you_mean(name, functions.iter().copied());
+            let hint = function_hint(name).or_else(|| did_you_mean(name, functions.iter().copied()));
             QueryError {
                 hint,
                 place: position_of(name, sql),
@@ -183,12 +199,6 @@ fn convert(error: &DataFusionError, sql: &str, functions: &[&str]) -> QueryError
         other if let Some(converted) = argument_type_error(&other.message(), sql) => converted,
         other if let Some(converted) = coercion_error(&other.message(), sql) => converted,
         other if let Some(converted) = invalid_limit_error(&other.message(), sql) => converted,
-        DataFusionError::NotImplemented(message)
-            if message.contains("ubquery") || message.contains("Exists") =>
-        {
-            QueryError::new(QueryErrorKind::Query, "this form of subquery is not supported")
-                .hint("write it as a join, or as the condition _record IN (SELECT t._record FROM t JOIN …)")
-        }
         other if let Some(converted) = limitation_error(&other.message()) => converted,
         DataFusionError::NotImplemented(message) => {
             let message = readable(message);

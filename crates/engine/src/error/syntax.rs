@@ -1,9 +1,11 @@
 //! Locates syntax errors in a query, and suggests corrections.
 
-use datafusion::sql::sqlparser::dialect::DuckDbDialect;
 use datafusion::sql::sqlparser::parser::ParserError;
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use query_wire::{QueryError, QueryErrorKind, UNEXPECTED_TOKEN};
+
+use crate::error::constructs::syntax_construct_error;
+use crate::error::tokens::{is_word, start_of, tokenize};
 
 /// The keywords that may be suggested for a misspelled word.
 const KEYWORDS: &str = "SELECT DISTINCT FROM JOIN WHERE AND OR NOT LIKE BETWEEN GROUP HAVING ORDER BY ASC DESC LIMIT OFFSET AS ON";
@@ -21,9 +23,6 @@ pub(super) fn syntax_error(error: &ParserError, sql: &str) -> QueryError {
             .hint("to skip rows, write LIMIT 20 OFFSET 10");
         return QueryError { place: Some(start_of(comma)), ..error };
     }
-    if let Some(error) = asof_join_error(text, &tokens) {
-        return error;
-    }
 
     let (message, location) = text.rsplit_once(" at Line: ").unwrap_or((text, ""));
     let position = location
@@ -40,24 +39,12 @@ pub(super) fn syntax_error(error: &ParserError, sql: &str) -> QueryError {
         .replace("found: EOF", "found the end of the query")
         .replace(", found: ", ", found ");
     let reported = tokens.iter().position(|token| Some(start_of(token)) == position);
+    if let Some(error) = reported.and_then(|index| syntax_construct_error(&tokens, index)) {
+        return error;
+    }
+
     let hint = reported.and_then(|index| suggest_keyword(&tokens, index));
     QueryError { hint, place: position.or(end), ..QueryError::new(QueryErrorKind::Query, message) }
-}
-
-/// Rewords the errors for `ASOF [LEFT] JOIN … ON`, which is `DuckDB`'s form. The parser knows only the form with
-/// `MATCH_CONDITION`, and would merely name the token that it expected.
-fn asof_join_error(message: &str, tokens: &[TokenWithSpan]) -> Option<QueryError> {
-    if !message.starts_with("Expected: MATCH_CONDITION,") && !message.starts_with("Expected: JOIN,") {
-        return None;
-    }
-    let [asof, _] = tokens.array_windows().find(|[asof, next]| {
-        is_word(asof, &["ASOF"]) && is_word(next, &["JOIN", "INNER", "LEFT", "RIGHT", "FULL"])
-    })?;
-    let error = QueryError::new(QueryErrorKind::Query, "this form of ASOF JOIN is not supported").hint(
-        "write a ASOF JOIN b MATCH_CONDITION (a.time >= b.time) ON a.key = b.key, which is a left join; for an \
-         inner join, add WHERE b.time IS NOT NULL",
-    );
-    Some(QueryError { place: Some(start_of(asof)), ..error })
 }
 
 /// Suggests a keyword for the token at index `reported`, or for the one before it. The parser reads a misspelled
@@ -110,28 +97,4 @@ fn limit_clauses(tokens: &[TokenWithSpan]) -> impl Iterator<Item = &[TokenWithSp
     tokens
         .array_windows()
         .filter(|[limit, number, _]| is_word(limit, &["LIMIT"]) && matches!(number.token, Token::Number(..)))
-}
-
-fn is_word(token: &TokenWithSpan, keywords: &[&str]) -> bool {
-    matches!(&token.token, Token::Word(word) if keywords.iter().any(|keyword| word.value.eq_ignore_ascii_case(keyword)))
-}
-
-/// Returns the line and column of the first occurrence of a name in the query.
-pub(super) fn position_of(name: &str, sql: &str) -> Option<(u64, u64)> {
-    let is_match = |token: &&TokenWithSpan| match &token.token {
-        Token::SingleQuotedString(text) | Token::Placeholder(text) => text == name,
-        _ => is_word(token, &[name]),
-    };
-    tokenize(sql).iter().find(is_match).map(start_of)
-}
-
-fn start_of(token: &TokenWithSpan) -> (u64, u64) {
-    (token.span.start.line, token.span.start.column)
-}
-
-/// Tokenizes a query, dropping whitespace and comments.
-fn tokenize(sql: &str) -> Vec<TokenWithSpan> {
-    let mut tokens = Tokenizer::new(&DuckDbDialect, sql).tokenize_with_location().unwrap_or_default();
-    tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
-    tokens
 }

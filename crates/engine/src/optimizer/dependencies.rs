@@ -45,24 +45,8 @@ impl OptimizerRule for HideDependencies {
     }
 
     fn rewrite(&self, plan: LogicalPlan, _: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
-        plan.transform_up_with_subqueries(|node| match node {
-            LogicalPlan::Filter(_) if node.contains_outer_reference() => with_lookup_key(node),
-            _ => hide_dependencies(node),
-        })
+        plan.transform_up_with_subqueries(hide_dependencies)
     }
-}
-
-/// Restores the keys below the filter of a correlated subquery. A scalar subquery without an aggregate is valid only as
-/// long as it looks up a key.
-fn with_lookup_key(filter: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
-    filter.transform_up(|node| match node {
-        LogicalPlan::Aggregate(_)
-        | LogicalPlan::Projection(_)
-        | LogicalPlan::SubqueryAlias(_)
-        | LogicalPlan::Window(_) => node.recompute_schema().map(Transformed::yes),
-        // The keys of a join or `unnest` stay hidden, because they are not unique.
-        _ => Ok(Transformed::no(node)),
-    })
 }
 
 /// Plans `DISTINCT` as a grouping, before `DataFusion`'s rule can remove it.

@@ -12,6 +12,7 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::physical_plan::aggregates::{AggregateExec, AggregateOutputMode};
 use datafusion::physical_plan::execution_plan::replace_children_if_necessary;
 use datafusion::physical_plan::joins::{HashJoinExec, SortMergeJoinExec};
+use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::unnest::UnnestExec;
 
 use crate::optimizer::barrier::{Hidden, barrier};
@@ -51,6 +52,15 @@ fn hide(node: Arc<dyn ExecutionPlan>) -> Result<Transformed<Arc<dyn ExecutionPla
     }
     if node.is::<SortMergeJoinExec>() {
         return Ok(Transformed::yes(barrier(node, Hidden::Order)));
+    }
+    // A branch is sorted without its constants, and the union then cannot tell that it has the order.
+    if node.is::<UnionExec>() {
+        return node.map_children(|branch| {
+            if branch.properties().equivalence_properties().constants().is_empty() {
+                return Ok(Transformed::no(branch));
+            }
+            Ok(Transformed::yes(barrier(branch, Hidden::Everything)))
+        });
     }
     // It gives the properties of a column to the first one with that name.
     if node.is::<UnnestExec>() && has_equal_names(node.as_ref()) {

@@ -1,34 +1,18 @@
 //! Works around bugs in `DataFusion`'s pushdown of struct fields, which lets a scan read only the fields that a query names.
 
 use std::collections::HashSet;
-use std::sync::Arc;
 
-use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
-use datafusion::error::{DataFusionError, Result};
-use datafusion::execution::SessionState;
+use datafusion::common::tree_node::Transformed;
+use datafusion::error::Result;
 use datafusion::logical_expr::expr_rewriter::normalize_col;
 use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
-use datafusion::physical_plan::ExecutionPlan;
 
-/// Creates the physical plan. It reads whole structs where the pushdown would mix up columns, or has lost one.
-pub(crate) async fn physical_plan(
-    state: &mut SessionState,
-    plan: &LogicalPlan,
-) -> Result<Arc<dyn ExecutionPlan>> {
-    if !may_mix_up_columns(plan)? {
-        match state.create_physical_plan(plan).await {
-            Err(error) if matches!(error.find_root(), DataFusionError::SchemaError(..)) => {}
-            result => return result,
-        }
-    }
-    state.config_mut().options_mut().optimizer.enable_leaf_expression_pushdown = false;
-    state.create_physical_plan(plan).await
-}
+use crate::plans::contains;
 
 /// The pushdown drops a projection whose input has the same set of unqualified names. That is wrong below a node that
 /// takes columns by position. Also, `(SELECT b.* FROM t a JOIN t b …)` would get the columns of `a`.
-fn may_mix_up_columns(plan: &LogicalPlan) -> Result<bool> {
+pub(crate) fn may_mix_up_columns(plan: &LogicalPlan) -> Result<bool> {
     contains(plan, &|node| match node {
         LogicalPlan::MaterializedCte(_) | LogicalPlan::RecursiveQuery(_) | LogicalPlan::Union(_) => Ok(true),
         LogicalPlan::SubqueryAlias(_) => contains(node, &|inner| Ok(is_ambiguous_join(inner))),
@@ -39,13 +23,6 @@ fn may_mix_up_columns(plan: &LogicalPlan) -> Result<bool> {
 fn is_ambiguous_join(plan: &LogicalPlan) -> bool {
     let mut names = HashSet::new();
     plan.inputs().len() > 1 && !plan.schema().fields().iter().all(|field| names.insert(field.name()))
-}
-
-fn contains(plan: &LogicalPlan, is_wanted: &dyn Fn(&LogicalPlan) -> Result<bool>) -> Result<bool> {
-    let recursion = plan.apply_with_subqueries(|node| {
-        Ok(if is_wanted(node)? { TreeNodeRecursion::Stop } else { TreeNodeRecursion::Continue })
-    })?;
-    Ok(recursion == TreeNodeRecursion::Stop)
 }
 
 /// Qualifies the columns in computed join keys. The pushdown refers to `a.customer.city` without its table. The physical

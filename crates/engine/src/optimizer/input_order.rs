@@ -7,16 +7,28 @@
 
 use std::sync::Arc;
 
+use datafusion::arrow::datatypes::DataType;
 use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::config::ConfigOptions;
 use datafusion::error::Result;
+use datafusion::functions::core::expr_fn::greatest;
+use datafusion::functions_nested::expr_fn::array_length;
+use datafusion::functions_nested::range::range_udf;
 use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::expr_rewriter::NamePreserver;
-use datafusion::logical_expr::{Aggregate, Expr, Join, JoinType, LogicalPlan, Projection, Sort, SortExpr};
+use datafusion::logical_expr::{
+    Aggregate, Distinct, DistinctOn, Expr, Join, JoinType, LogicalPlan, LogicalPlanBuilder, Projection, Sort,
+    SortExpr, TableScan, Unnest, cast, lit,
+};
 use datafusion::optimizer::AnalyzerRule;
 
+use crate::plans::{columns, extended, hidden_column, hidden_name, projected};
+use crate::subplans::Subplan;
 use crate::table::record_column;
+
+/// Begins the name of a table whose rows have no order.
+pub(crate) const UNORDERED_TABLE: &str = "#unordered";
 
 const PICKING: [&str; 2] = ["first_value", "last_value"];
 const COLLECTING: [&str; 2] = ["array_agg", "string_agg"];
@@ -30,11 +42,10 @@ impl AnalyzerRule for InputOrder {
     }
 
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let mut rewriter = Rewriter { hidden_columns: 0 };
         let rewritten = plan.transform_up_with_subqueries(|node| {
             if let LogicalPlan::Aggregate(aggregate) = &node
                 && aggregate.aggr_expr.iter().any(depends_on_input_order)
-                && let Some(ordered) = rewriter.order_calls(aggregate)?
+                && let Some(ordered) = RowOrder::Known.order_calls(aggregate)?
             {
                 return Ok(Transformed::yes(LogicalPlan::Aggregate(ordered)));
             }
@@ -45,7 +56,7 @@ impl AnalyzerRule for InputOrder {
 }
 
 /// Returns whether the result of an aggregate call depends on the order in which its rows arrive.
-pub(super) fn depends_on_input_order(call: &Expr) -> bool {
+pub(crate) fn depends_on_input_order(call: &Expr) -> bool {
     has_call(call, |call| is_unordered(call, PICKING) || is_unordered(call, COLLECTING))
 }
 
@@ -58,45 +69,48 @@ fn is_unordered(call: &AggregateFunction, functions: [&str; 2]) -> bool {
 }
 
 /// A plan with additional columns that order its rows.
-struct Ordered {
-    plan: LogicalPlan,
+pub(crate) struct Ordered {
+    pub(crate) plan: LogicalPlan,
     keys: Vec<Key>,
     /// Whether the order comes from an `ORDER BY`.
-    is_explicit: bool,
+    pub(crate) is_explicit: bool,
 }
 
 struct Key {
-    /// The name of a hidden column. It is unique in the query, so it needs no qualifier.
+    /// The name of a hidden column.
     name: String,
     is_ascending: bool,
     nulls_first: bool,
 }
 
 impl Ordered {
-    fn sort_exprs(&self) -> Result<Vec<SortExpr>> {
-        let sort_expr = |key: &Key| {
-            let column = Column::from(self.plan.schema().qualified_field_with_unqualified_name(&key.name)?);
-            Ok(Expr::Column(column).sort(key.is_ascending, key.nulls_first))
-        };
+    pub(crate) fn sort_exprs(&self) -> Result<Vec<SortExpr>> {
+        let sort_expr =
+            |key: &Key| Ok(hidden_column(&self.plan, &key.name)?.sort(key.is_ascending, key.nulls_first));
         self.keys.iter().map(sort_expr).collect()
     }
 }
 
-struct Rewriter {
-    hidden_columns: usize,
+/// Which orders count.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RowOrder {
+    /// Those that the manual promises, where the order of arrival does not provide them.
+    Known,
+    /// Also that of a list's elements, and for all calls. A decorrelated subquery has no order of arrival.
+    Complete,
 }
 
-impl Rewriter {
-    fn order_calls(&mut self, aggregate: &Aggregate) -> Result<Option<Aggregate>> {
-        let Some(input) = self.ordered(&aggregate.input)? else { return Ok(None) };
+impl RowOrder {
+    pub(crate) fn order_calls(self, aggregate: &Aggregate) -> Result<Option<Aggregate>> {
+        let Some(input) = self.of(&aggregate.input)? else { return Ok(None) };
 
         // Without groups the rows arrive in order, unless they are sorted for another call. `first` and `last` need no sort.
         let requires_order = |call: &AggregateFunction| {
             !call.params.order_by.is_empty() && !PICKING.contains(&call.func.name())
         };
-        let orders_lists = input.is_explicit
-            && (!aggregate.group_expr.is_empty()
-                || aggregate.aggr_expr.iter().any(|call| has_call(call, requires_order)));
+        let loses_order = !aggregate.group_expr.is_empty()
+            || aggregate.aggr_expr.iter().any(|call| has_call(call, requires_order));
+        let orders_lists = self == RowOrder::Complete || (input.is_explicit && loses_order);
         let needs_order = |call: &AggregateFunction| {
             is_unordered(call, PICKING) || (orders_lists && is_unordered(call, COLLECTING))
         };
@@ -122,19 +136,22 @@ impl Rewriter {
     }
 
     /// Adds the sort keys to the output of `plan`. Returns `None` if its rows have no order.
-    fn ordered(&mut self, plan: &LogicalPlan) -> Result<Option<Ordered>> {
+    pub(crate) fn of(self, plan: &LogicalPlan) -> Result<Option<Ordered>> {
         match plan {
+            LogicalPlan::TableScan(scan) if let Some(subplan) = Subplan::of(plan) => {
+                ordered_subplan(scan, &subplan)
+            }
             LogicalPlan::TableScan(scan) => record_column(scan)
-                .map(|column| self.with_keys(plan, &[Expr::Column(column).sort(true, false)]))
+                .map(|column| with_keys(plan, &[Expr::Column(column).sort(true, false)]))
                 .transpose(),
             LogicalPlan::Sort(sort) => {
-                let input = self.with_keys(&sort.input, &sort.expr)?;
+                let input = with_keys(&sort.input, &sort.expr)?;
                 let expr = input.sort_exprs()?;
                 let plan = LogicalPlan::Sort(Sort { expr, input: Arc::new(input.plan), fetch: sort.fetch });
                 Ok(Some(Ordered { plan, keys: input.keys, is_explicit: true }))
             }
             LogicalPlan::Projection(projection) => {
-                let Some(input) = self.ordered(&projection.input)? else { return Ok(None) };
+                let Some(input) = self.of(&projection.input)? else { return Ok(None) };
                 let mut columns = projection.expr.clone();
                 columns.extend(input.sort_exprs()?.into_iter().map(|key| key.expr));
                 let plan = LogicalPlan::Projection(Projection::try_new(columns, Arc::new(input.plan))?);
@@ -142,29 +159,32 @@ impl Rewriter {
             }
             LogicalPlan::Filter(node) => self.passed_through(plan, &node.input),
             LogicalPlan::Limit(node) => self.passed_through(plan, &node.input),
+            LogicalPlan::SubqueryAlias(node) if node.alias.table().starts_with(UNORDERED_TABLE) => Ok(None),
             LogicalPlan::SubqueryAlias(node) => self.passed_through(plan, &node.input),
             LogicalPlan::Window(node) => self.passed_through(plan, &node.input),
             LogicalPlan::Join(join) => self.ordered_join(join),
+            LogicalPlan::Distinct(Distinct::On(distinct)) => ordered_distinct(distinct),
+            LogicalPlan::Unnest(unnest) if self == RowOrder::Complete => self.ordered_unnest(unnest),
             _ => Ok(None),
         }
     }
 
-    /// Like `ordered`, for a node that outputs all columns of its only input.
-    fn passed_through(&mut self, plan: &LogicalPlan, input: &LogicalPlan) -> Result<Option<Ordered>> {
-        let Some(input) = self.ordered(input)? else { return Ok(None) };
+    /// Like `of`, for a node that outputs all columns of its only input.
+    fn passed_through(self, plan: &LogicalPlan, input: &LogicalPlan) -> Result<Option<Ordered>> {
+        let Some(input) = self.of(input)? else { return Ok(None) };
         let plan = plan.clone().map_children(|_| Ok(Transformed::yes(input.plan.clone())))?.data;
         Ok(Some(Ordered { plan: plan.recompute_schema()?, ..input }))
     }
 
     /// Orders a join by its sides from left to right, but a sorted subquery comes before a table.
-    fn ordered_join(&mut self, join: &Join) -> Result<Option<Ordered>> {
+    fn ordered_join(self, join: &Join) -> Result<Option<Ordered>> {
         if !matches!(join.join_type, JoinType::Inner | JoinType::Left | JoinType::Right | JoinType::Full) {
             return Ok(None);
         }
         let mut join = join.clone();
         let mut sides = Vec::new();
         for input in [&mut join.left, &mut join.right] {
-            if let Some(side) = self.ordered(input)? {
+            if let Some(side) = self.of(input)? {
                 *input = Arc::new(side.plan.clone());
                 sides.push(side);
             }
@@ -175,16 +195,76 @@ impl Rewriter {
         Ok(Some(Ordered { plan: LogicalPlan::Join(join).recompute_schema()?, keys, is_explicit }))
     }
 
-    fn with_keys(&mut self, plan: &LogicalPlan, order: &[SortExpr]) -> Result<Ordered> {
-        let mut columns: Vec<Expr> = plan.schema().columns().into_iter().map(Expr::Column).collect();
-        let mut keys = Vec::new();
-        for key in order {
-            self.hidden_columns += 1;
-            let name = format!("__order_{}", self.hidden_columns);
-            columns.push(key.expr.clone().unalias().alias(&name));
-            keys.push(Key { name, is_ascending: key.asc, nulls_first: key.nulls_first });
+    /// Orders the elements of lists by their row and their position.
+    fn ordered_unnest(self, unnest: &Unnest) -> Result<Option<Ordered>> {
+        if unnest.list_type_columns.iter().any(|(_, list)| list.depth > 1) {
+            return Ok(None);
         }
-        let plan = LogicalPlan::Projection(Projection::try_new(columns, Arc::new(plan.clone()))?);
-        Ok(Ordered { plan, keys, is_explicit: false })
+        let unordered =
+            || Ordered { plan: LogicalPlan::clone(&unnest.input), keys: Vec::new(), is_explicit: false };
+        let mut input = self.of(&unnest.input)?.unwrap_or_else(unordered);
+
+        let length = |index: usize| {
+            cast(array_length(Expr::from(unnest.input.schema().qualified_field(index))), DataType::Int64)
+        };
+        let lengths: Vec<_> = unnest.list_type_columns.iter().map(|(index, _)| length(*index)).collect();
+        let mut lists = unnest.exec_columns.clone();
+        if !lengths.is_empty() {
+            let name = hidden_name("position");
+            let positions = range_udf().call(vec![lit(0_i64), greatest(lengths)]);
+            input.plan = extended(input.plan, [positions.alias(&name)])?;
+            lists.push(Column::new_unqualified(&name));
+            input.keys.push(Key { name, is_ascending: true, nulls_first: false });
+        }
+
+        let plan = LogicalPlanBuilder::from(input.plan)
+            .unnest_columns_with_options(lists, unnest.options.clone())?;
+        let ordered = Ordered { plan: plan.build()?, ..input };
+        Ok(Some(ordered).filter(|ordered| !ordered.keys.is_empty()))
     }
+}
+
+/// Returns a hidden key for each sort key, and the output that computes it.
+fn hidden_keys(order: &[SortExpr]) -> (Vec<Key>, Vec<Expr>) {
+    let hide = |key: &SortExpr| {
+        let name = hidden_name("order");
+        let output = key.expr.clone().unalias().alias(&name);
+        (Key { name, is_ascending: key.asc, nulls_first: key.nulls_first }, output)
+    };
+    order.iter().map(hide).unzip()
+}
+
+fn with_keys(plan: &LogicalPlan, order: &[SortExpr]) -> Result<Ordered> {
+    let (keys, outputs) = hidden_keys(order);
+    Ok(Ordered { plan: extended(plan.clone(), outputs)?, keys, is_explicit: false })
+}
+
+fn ordered_distinct(distinct: &DistinctOn) -> Result<Option<Ordered>> {
+    let DistinctOn { on_expr, select_expr, sort_expr: Some(order), input, .. } = distinct.clone() else {
+        return Ok(None);
+    };
+    let (keys, outputs) = hidden_keys(&order);
+    let distinct = DistinctOn::try_new(on_expr, [select_expr, outputs].concat(), Some(order), input)?;
+    Ok(Some(Ordered { plan: LogicalPlan::Distinct(Distinct::On(distinct)), keys, is_explicit: true }))
+}
+
+/// Widens a subplan by its sort keys. They get the same names for each reader, because all read the same rows.
+fn ordered_subplan(scan: &TableScan, subplan: &Subplan) -> Result<Option<Ordered>> {
+    let Some(inner) = RowOrder::Known.of(subplan.plan())? else { return Ok(None) };
+    let inner_order = inner.sort_exprs()?;
+    let numbered = inner_order
+        .iter()
+        .enumerate()
+        .map(|(index, key)| key.expr.clone().alias(format!("#sort_key{index}")));
+    let widened =
+        projected(inner.plan, columns(subplan.plan().schema()).into_iter().chain(numbered).collect())?;
+    let rows = subplan.widened(widened).read_as(scan.table_name.clone())?;
+
+    let mut outputs = columns(rows.schema());
+    let key_columns = outputs.split_off(scan.projected_schema.fields().len());
+    let order: Vec<_> =
+        inner_order.iter().zip(key_columns).map(|(key, column)| key.with_expr(column)).collect();
+    let (keys, key_outputs) = hidden_keys(&order);
+    let plan = projected(rows, [outputs, key_outputs].concat())?;
+    Ok(Some(Ordered { plan, keys, is_explicit: inner.is_explicit }))
 }

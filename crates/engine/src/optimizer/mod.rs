@@ -19,6 +19,7 @@ mod null_safe_joins;
 mod operator;
 mod projection_pushdown;
 mod rules;
+mod scalar_subqueries;
 mod scans;
 mod shared_percentiles;
 mod sort_limits;
@@ -37,9 +38,12 @@ use datafusion::physical_plan::operator_statistics::StatisticsRegistry;
 use query_wire::MemoryMode;
 
 pub(crate) use crate::optimizer::dependencies::hide_dependencies;
-pub(crate) use crate::optimizer::field_pushdown::physical_plan;
-pub(crate) use crate::optimizer::input_order::InputOrder;
+pub(crate) use crate::optimizer::field_pushdown::may_mix_up_columns;
+pub(crate) use crate::optimizer::input_order::{
+    InputOrder, Ordered, RowOrder, UNORDERED_TABLE, depends_on_input_order,
+};
 pub(crate) use crate::optimizer::rules::BaseRules;
+pub(crate) use crate::optimizer::subqueries::equality_key;
 
 /// Registers the optimizer rules for an engine in this mode.
 pub(crate) fn with_rules(
@@ -73,6 +77,7 @@ pub(crate) fn with_rules(
     if mode != MemoryMode::LowMemory {
         physical_rules.push(Arc::new(cached_aggregates::CacheAggregates));
     }
+    physical_rules.push(Arc::new(scalar_subqueries::SerializeScalarSubqueries));
 
     builder
         .with_optimizer_rule(Arc::new(shared_percentiles::SharePercentiles))

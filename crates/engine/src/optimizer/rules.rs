@@ -16,7 +16,7 @@ use crate::optimizer::false_properties::HideFalseProperties;
 use crate::optimizer::filter_pushdown::CheckFilterPushdown;
 use crate::optimizer::null_safe_joins::SkipNullSafeJoins;
 use crate::optimizer::projection_pushdown::CheckProjectionPushdown;
-use crate::optimizer::subqueries::{CompareWithSingleRow, Decorrelate, SubqueryKind};
+use crate::optimizer::subqueries::{Decorrelate, SubqueryKind};
 
 type LogicalRule = Arc<dyn OptimizerRule + Send + Sync>;
 type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
@@ -25,7 +25,7 @@ type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
 type Entry<Rule> = (&'static str, fn(Rule) -> Vec<Rule>);
 
 const LOGICAL: [Entry<LogicalRule>; 26] = [
-    ("rewrite_set_comparison", |rule| vec![Arc::new(CompareWithSingleRow), rule]),
+    ("rewrite_set_comparison", on),
     ("optimize_unions", on),
     ("unions_to_filter", off),
     ("simplify_expressions", on),

@@ -1,42 +1,43 @@
 //! Stored views. Their SQL always has the dialect of HTTP, so a view has the same rows on both ports.
 //!
-//! Over HTTP, the plan of a view becomes part of the query's. On the `PostgreSQL` port, the query's rules would give it
-//! other meanings, so it runs on its own, behind an `OpaqueView`.
+//! A view is planned and analyzed in a context of its own, because the rules of the `PostgreSQL` port would give it other
+//! meanings. The query reads it as a subplan.
 
-mod opaque;
+mod portable;
 
-use std::sync::Arc;
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 
+use chrono::{DateTime, Utc};
 use datafusion::arrow::datatypes::{Field, Schema};
 use datafusion::catalog::{Session as CatalogSession, TableProvider};
 use datafusion::common::TableReference;
 use datafusion::common::tree_node::TreeNodeRecursion;
-use datafusion::datasource::ViewTable;
 use datafusion::datasource::empty::EmptyTable;
 use datafusion::error::{DataFusionError, Result};
-use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::logical_expr::LogicalPlan;
-use datafusion::prelude::{SessionConfig, SessionContext};
+use datafusion::prelude::SessionContext;
 use datafusion::sql::sqlparser::ast::Statement;
 use futures_util::future::BoxFuture;
 use query_wire::{EngineRequest, QueryError, QueryErrorKind, TableSnapshot};
 use serde_json::Value;
 
+use crate::analysis::analyze;
 use crate::catalog::View;
 use crate::dialect::{self, Parameters, Relation};
 use crate::error::{external_error, from_datafusion, invalid_query, unknown_name};
-use crate::execution::analyzed_fields;
-use crate::ipc::ServerLink;
+use crate::ipc::{ServerLink, locked};
 use crate::semantics::Semantics;
-use crate::session::Session;
+use crate::session::{Session, state_of};
+use crate::subplans::Subplan;
 use crate::table::{ServerTable, arrow_fields};
-use crate::views::opaque::OpaqueView;
+use crate::views::portable::{for_postgres, with_fixed_zone};
 
 /// The most views within each other.
 const DEPTH_MAX: usize = 8;
 
-/// The most operators in the plans of one query's views. Views that each use the next one several times grow exponentially.
+/// The most operators in the plans of one query's views.
 const OPERATORS_MAX: usize = 5000;
 
 /// Returns the columns of a view, for the catalog.
@@ -46,7 +47,7 @@ pub(crate) fn describe<'v>(
     link: &'v ServerLink,
 ) -> BoxFuture<'v, Result<Vec<Field>>> {
     Box::pin(async move {
-        let mut finder = Finder::new(state.config(), Arc::clone(state.runtime_env()), link)?;
+        let mut finder = Finder::new(state, link)?;
         finder.describes_in = Some(view.namespace.to_owned());
         let table = finder.view(view.name, view.sql, Semantics::Postgres).await?;
         Ok(table.schema().fields().iter().map(|field| Field::clone(field)).collect())
@@ -58,7 +59,9 @@ pub(crate) fn describe<'v>(
 pub(crate) struct Finder {
     link: ServerLink,
     session: Arc<Session>,
-    runtime: Arc<RuntimeEnv>,
+    query_start: Option<DateTime<Utc>>,
+    /// The views that are planned, by their name and SQL. All reads of a view must have the same subplan.
+    views: Arc<Mutex<HashMap<(String, String), Subplan>>>,
     /// The views that contain the names to be found, outermost first.
     within: Vec<String>,
     operators: Arc<AtomicUsize>,
@@ -67,11 +70,12 @@ pub(crate) struct Finder {
 }
 
 impl Finder {
-    pub(crate) fn new(config: &SessionConfig, runtime: Arc<RuntimeEnv>, link: &ServerLink) -> Result<Finder> {
+    pub(crate) fn new(query: &dyn CatalogSession, link: &ServerLink) -> Result<Finder> {
         Ok(Finder {
             link: link.clone(),
-            session: Session::of(config)?,
-            runtime,
+            session: Session::of(query.config())?,
+            query_start: query.execution_props().query_execution_start_time,
+            views: Arc::default(),
             within: Vec::new(),
             operators: Arc::default(),
             describes_in: None,
@@ -163,19 +167,27 @@ impl Finder {
             if self.within.len() >= DEPTH_MAX {
                 return Err(invalid_query(format!("at most {DEPTH_MAX} views can be within each other")));
             }
-            let mut inner = self.clone();
-            inner.within.push(name.clone());
-            let context = self.session.view_context(Arc::clone(&self.runtime));
-            let plan = inner.plan(&context, sql).await.map_err(|error| in_view(&error, &name, sql))?;
-            let fields =
-                analyzed_fields(plan.clone(), &context).map_err(|error| in_view(&error, &name, sql))?;
-            Ok(match semantics {
-                Semantics::DuckDb => Arc::new(ViewTable::new(plan, None)) as Arc<dyn TableProvider>,
-                Semantics::Postgres => Arc::new(OpaqueView::new(plan, &fields, context)),
-            })
+
+            let key = (name.clone(), sql.to_owned());
+            let known = locked(&self.views).get(&key).cloned();
+            let view = if let Some(view) = known {
+                view
+            } else {
+                let mut inner = self.clone();
+                inner.within.push(name.clone());
+                let context = self.session.view_context(self.query_start);
+                let plan = inner.plan(&context, sql).await.map_err(|error| in_view(&error, &name, sql))?;
+                let view = Subplan::new(&name, plan);
+                locked(&self.views).insert(key, view.clone());
+                view
+            };
+
+            let view = if semantics == Semantics::Postgres { for_postgres(&name, view)? } else { view };
+            Ok(Arc::new(view) as Arc<dyn TableProvider>)
         })
     }
 
+    /// Returns the analyzed plan of a view.
     async fn plan(&self, context: &SessionContext, sql: &str) -> Result<LogicalPlan> {
         let mut statement = dialect::parse(sql)?;
         let not_a_query = || invalid_query("a view must be a SELECT");
@@ -191,7 +203,7 @@ impl Finder {
                 context.register_table(name, table)?;
             }
         }
-        let plan = Box::pin(dialect::plan(context.state(), statement, &Parameters::Json(None))).await?;
+        let plan = Box::pin(dialect::plan(state_of(context), statement, &Parameters::Json(None))).await?;
         plan.apply_with_subqueries(|_| {
             if self.operators.fetch_add(1, Ordering::Relaxed) >= OPERATORS_MAX {
                 return Err(invalid_query(format!(
@@ -200,7 +212,12 @@ impl Finder {
             }
             Ok(TreeNodeRecursion::Continue)
         })?;
-        if dialect::is_read_only(&plan) { Ok(plan) } else { Err(not_a_query()) }
+        if !dialect::is_read_only(&plan) {
+            return Err(not_a_query());
+        }
+
+        let state = state_of(context);
+        analyze(with_fixed_zone(plan, state.config_options())?, &state)
     }
 }
 

@@ -44,6 +44,7 @@ mod query_limits;
 mod query_queue;
 mod query_spill;
 mod record_order;
+mod rereads;
 mod restart;
 mod resume;
 mod retention;

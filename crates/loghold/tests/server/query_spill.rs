@@ -51,6 +51,16 @@ fn a_sort_with_a_large_limit_spills() {
 }
 
 #[test]
+fn a_materialized_cte_spills() {
+    assert_spills(
+        WIDE,
+        ", sample AS (SELECT text, random() AS chance FROM wide)
+         SELECT count(text) = (SELECT count(text) FROM sample WHERE chance < 0.5) AS agrees FROM sample WHERE chance < 0.5",
+        &json!([{"agrees": true}]),
+    );
+}
+
+#[test]
 fn a_grouping_spills() {
     assert_spills(
         WIDE,

@@ -158,14 +158,31 @@ fn keys_of_different_types_stay_apart_and_versions_of_one_key_do_not() {
 }
 
 #[test]
-fn views_that_multiply_each_other_are_refused() {
+fn views_that_multiply_each_other_are_planned_once() {
     let server = TestServer::start("");
     let union = |of: &str| vec![format!("SELECT * FROM {of}"); 20].join(" UNION ALL ");
     create(&server, "a", "SELECT 1 AS n");
     create(&server, "b", &union("a"));
     create(&server, "c", &union("b"));
-    assert_contains(
-        server.request("PUT", "/v1/views/d").body(union("c")).expect(400).detail(),
-        "5000 operators",
-    );
+    create(&server, "d", &union("c"));
+    assert_eq!(server.rows("SELECT sum(n) AS n FROM d"), json!([{"n": 8000}]));
+}
+
+#[test]
+fn a_view_has_its_intervals_its_clock_and_its_zone_on_the_postgres_port() {
+    let server = TestServer::start("--postgres 0");
+    server.append("t", r#"{"ts":"2026-03-01T00:00:00Z"} {"ts":"2026-03-07T19:00:00Z"}"#);
+    create(&server, "spans", "SELECT max(ts) - min(ts) AS span, [max(ts) - min(ts)] AS spans FROM t");
+    create(&server, "clock", "SELECT now() AS moment, current_date AS day");
+
+    let mut postgres = server.postgres("");
+    let parts =
+        "SELECT extract(day FROM span), extract(hour FROM span), extract(day FROM spans[1]) FROM spans";
+    assert_eq!(postgres.rows(parts), [["6", "19", "6"]]);
+    // At any time, one of these zones has another date than UTC.
+    for zone in ["Pacific/Kiritimati", "Etc/GMT+12"] {
+        postgres.rows(&format!("SET TIME ZONE '{zone}'"));
+        let clocks = "SELECT moment = now(), day = (now() AT TIME ZONE 'UTC')::date FROM clock";
+        assert_eq!(postgres.rows(clocks), [["t", "t"]]);
+    }
 }

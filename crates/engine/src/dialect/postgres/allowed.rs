@@ -11,7 +11,7 @@ use crate::dialect::postgres::rewrites::{SYNONYMS, is_scalar_function};
 use crate::dialect::postgres::time;
 use crate::dialect::syntax::function_name;
 use crate::dialect::walk::rewrite_exprs;
-use crate::error::unknown_name;
+use crate::error::{function_hint, unknown_name};
 
 /// The functions of `DataFusion` and the common dialect that have `PostgreSQL`'s meaning, once `rewrites` and `planner`
 /// have converted their arguments.
@@ -63,6 +63,7 @@ pub(super) fn check_calls(statement: &mut Statement) -> Result<()> {
         let message = format!("function {name} does not exist, or is not supported");
         let similar = listed().chain(overloads().map(|function| function.name));
         let similar = similar.filter(|known| strsim::levenshtein(known, &name) <= 2);
-        Err(unknown_name(QueryError::new(QueryErrorKind::Query, message).sql_state("42883"), &name, similar))
+        let error = QueryError::new(QueryErrorKind::Query, message).sql_state("42883");
+        Err(unknown_name(QueryError { hint: function_hint(&name), ..error }, &name, similar))
     })
 }

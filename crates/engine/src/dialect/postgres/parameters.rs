@@ -11,7 +11,6 @@ use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::{self, LogicalPlan};
-use datafusion::prelude::SessionContext;
 use datafusion::sql::sqlparser::ast::{
     BinaryOperator, CastKind, DataType, ExactNumberInfo, Expr, LimitClause, Query, Statement, Value,
 };
@@ -53,7 +52,7 @@ pub(in crate::dialect) fn bind_types(statement: &mut Statement, types: &[Option<
 /// Fails if a change of a table has outdated an inferred type. Only integers and dates are checked, because that plans
 /// the statement once more, and because for these types drivers silently drop the fraction or the time of a value.
 pub(crate) async fn check_inferred_types(
-    context: &SessionContext,
+    state: &SessionState,
     statement: &Statement,
     parameters: &[Parameter],
 ) -> Result<()> {
@@ -65,7 +64,7 @@ pub(crate) async fn check_inferred_types(
         return Ok(());
     }
     let mut types: Vec<_> = parameters.iter().map(|it| it.pg_type.filter(|_| !it.is_inferred)).collect();
-    infer_parameter_types(context.state(), statement.clone(), &mut types).await?;
+    infer_parameter_types(state.clone(), statement.clone(), &mut types).await?;
     let has_changed = parameters.iter().zip(types).any(|(it, now)| is_checked(it) && it.pg_type != now);
     if has_changed { Err(unsupported(STALE_STATEMENT)) } else { Ok(()) }
 }
@@ -143,7 +142,7 @@ async fn infer_by_planning(
         collect_types(&plan, types)?;
         // The analyzer casts the arguments of functions, and the branches of `CASE` and `UNION`.
         if types.contains(&None)
-            && let Ok(plan) = state.analyzer().execute_and_check(plan, state.config_options(), |_, _| {})
+            && let Ok(plan) = dialect::apply_analyzer_rules(plan, state)
         {
             collect_types(&plan, types)?;
         }

@@ -234,7 +234,7 @@ fn continues_after_parentheses(key: &[TokenWithSpan]) -> bool {
 }
 
 /// Returns the tokens without whitespace. Words without quotes are in lower case, all strings are plain ones, and what
-/// cannot change the meaning is removed: a collation, `ONLY`, `MATERIALIZED`, and `pg_catalog.` before a function or an
+/// cannot change the meaning is removed: a collation, `ONLY`, and `pg_catalog.` before a function or an
 /// operator.
 pub(crate) fn tokenize_postgres(sql: &str) -> Result<Vec<TokenWithSpan>> {
     let mut tokens = Tokenizer::new(&Tokens, sql).tokenize_with_location().map_err(ParserError::from)?;
@@ -332,16 +332,6 @@ fn simplify_tail(tokens: &mut Vec<TokenWithSpan>) {
         {
             (2, vec![table.clone()])
         }
-        // A CTE whose evaluations could differ is materialized anyway.
-        [before, hint, Token::LParen, first]
-            if keyword(hint) == Keyword::MATERIALIZED && starts_query(first) =>
-        {
-            match keyword(before) {
-                Keyword::AS => (3, vec![Token::LParen, first.clone()]),
-                Keyword::NOT => (4, vec![Token::LParen, first.clone()]),
-                _ => return,
-            }
-        }
         [.., Token::Div, Token::Div] if previous_end == span.start => (2, vec![Token::DuckIntDiv]),
         _ => return,
     };
@@ -349,11 +339,6 @@ fn simplify_tail(tokens: &mut Vec<TokenWithSpan>) {
     let span = back(count - 1).map_or(span, |first| first.span.union(&span));
     tokens.truncate(tokens.len() - count);
     tokens.extend(replacement.into_iter().map(|token| TokenWithSpan::new(token, span)));
-}
-
-fn starts_query(token: &Token) -> bool {
-    use Keyword::{FROM, SELECT, TABLE, VALUES, WITH};
-    *token == Token::LParen || matches!(keyword(token), FROM | SELECT | TABLE | VALUES | WITH)
 }
 
 /// Gives each form of a parsed statement one spelling, and names its outputs.

@@ -84,6 +84,10 @@ impl ExprPlanner for PostgresPlanner {
             ("nullif", [value, other]) if let Some(planned) = nullif_of_integers(value, other, schema)? => {
                 planned
             }
+            ("make_array", elements) => {
+                convert_all(elements.iter_mut().collect(), schema, |values| merged(values, "ARRAY"))?;
+                return Ok(PlannerResult::Original(raw));
+            }
             (name @ ("coalesce" | "greatest" | "least" | "nullif" | "nvl"), arguments) => {
                 convert_all(arguments.iter_mut().collect(), schema, |values| {
                     merged(values, &name.to_uppercase())

@@ -7,12 +7,11 @@ use std::sync::Arc;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::logical_expr::utils::{conjunction, split_conjunction_owned};
-use datafusion::logical_expr::{Aggregate, Expr, Filter, JoinType, LogicalPlan, Projection, Window, ident};
+use datafusion::logical_expr::{Aggregate, Expr, Filter, JoinType, LogicalPlan, Projection, ident};
 use datafusion::optimizer::OptimizerConfig;
 
-use crate::optimizer::subqueries::correlation::{
-    definition, equality_key, has_grouping_sets, rewrite_correlated,
-};
+use crate::optimizer::subqueries::correlation::{equality_key, rewrite_correlated};
+use crate::plans::filtered;
 
 const KEY_PREFIX: &str = "__correlation_key";
 
@@ -36,39 +35,13 @@ pub(super) fn with_unique_keys(subquery: LogicalPlan, config: &dyn OptimizerConf
         LogicalPlan::Projection(Projection { expr, input, .. }) => {
             Projection::try_new(with_keys(expr, &input), input).map(LogicalPlan::Projection)
         }
-        LogicalPlan::Aggregate(groups) if !groups.group_expr.is_empty() && !has_grouping_sets(&groups) => {
+        // `DISTINCT` in `IN` or `EXISTS` has become such a grouping.
+        LogicalPlan::Aggregate(groups) if !groups.group_expr.is_empty() => {
             let keys = with_keys(groups.group_expr, &groups.input);
             Aggregate::try_new(groups.input, keys, groups.aggr_expr).map(LogicalPlan::Aggregate)
         }
-        LogicalPlan::Window(mut window) => {
-            partition_by_keys(&mut window);
-            Ok(LogicalPlan::Window(window))
-        }
         other => Ok(other),
     })
-}
-
-/// Lets a window partition by the keys that its partitions already determine. Any condition on those may move above it.
-fn partition_by_keys(window: &mut Window) {
-    let LogicalPlan::Filter(filter) = &*window.input else { return };
-    for call in &mut window.window_expr {
-        let Expr::WindowFunction(mut function) = call.clone().unalias() else { continue };
-        for key in keys_of(&filter.input) {
-            let Some(value) = key.try_as_col().and_then(|key| definition(key, &filter.input)) else {
-                continue;
-            };
-            let partitions = &mut function.params.partition_by;
-            if value
-                .column_refs()
-                .into_iter()
-                .all(|column| partitions.contains(&Expr::Column(column.clone())))
-            {
-                partitions.push(key);
-            }
-        }
-        let name = call.schema_name().to_string();
-        *call = Expr::WindowFunction(function).alias(name);
-    }
 }
 
 fn keys_of(plan: &LogicalPlan) -> impl Iterator<Item = Expr> {
@@ -111,11 +84,4 @@ fn project_keys(filter: Filter, config: &dyn OptimizerConfig) -> Result<LogicalP
     let input = filtered(Arc::unwrap_or_clone(filter.input), own)?;
     keys.extend(input.schema().columns().into_iter().map(Expr::Column));
     filtered(LogicalPlan::Projection(Projection::try_new(keys, Arc::new(input))?), correlated)
-}
-
-fn filtered(input: LogicalPlan, conditions: Vec<Expr>) -> Result<LogicalPlan> {
-    match conjunction(conditions) {
-        Some(predicate) => Filter::try_new(predicate, Arc::new(input)).map(LogicalPlan::Filter),
-        None => Ok(input),
-    }
 }

@@ -1,28 +1,31 @@
-//! Establishes the preconditions of `DataFusion`'s decorrelation, or rejects the subquery.
+//! Establishes the preconditions of `DataFusion`'s rules for the correlated subqueries that `decorrelate` leaves to them.
 //!
-//! Decorrelation moves each condition with an outer column to the top of its subquery, where it becomes that of a join.
-//! `allowed` checks the operators on that way, `empty_groups` rewrites `HAVING`, and `keys` rewrites the conditions.
+//! Those rules move each condition with an outer column to the top of its subquery, where it becomes that of a join.
 
-mod allowed;
 mod correlation;
-mod empty_groups;
 mod keys;
-mod single_row;
 
 use std::sync::Arc;
 
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::{Exists, InSubquery};
-use datafusion::logical_expr::utils::merge_schema;
-use datafusion::logical_expr::{Expr, Join, LogicalPlan, LogicalPlanBuilder, Subquery};
+use datafusion::logical_expr::{Expr, LogicalPlan};
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 
-use crate::optimizer::subqueries::allowed::unsupported;
 use crate::optimizer::subqueries::correlation::{is_correlated, rewrite_correlated};
+use crate::outer_references::{as_subquery, lateral_subquery, map_subquery_plans, subquery_of};
+use crate::plans::{columns, has_expr, projected};
 
-pub(super) use crate::optimizer::subqueries::allowed::SubqueryKind;
-pub(super) use crate::optimizer::subqueries::single_row::CompareWithSingleRow;
+pub(crate) use crate::optimizer::subqueries::correlation::equality_key;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum SubqueryKind {
+    /// `EXISTS` or `IN`. `ANY` and `ALL` have become `EXISTS`.
+    Predicate,
+    Scalar,
+    Lateral,
+}
 
 /// Wraps `DataFusion`'s rule for one kind of subquery. It is no analyzer rule, because other optimizer rules create and
 /// move correlated conditions.
@@ -39,28 +42,34 @@ impl OptimizerRule for Decorrelate {
 
     fn apply_order(&self) -> Option<ApplyOrder> {
         match self.kind {
-            // The wrapped rule would itself descend into nested subqueries, before they are checked.
+            // The wrapped rule would itself descend into nested subqueries, before they are prepared.
             SubqueryKind::Predicate => Some(ApplyOrder::BottomUp),
             SubqueryKind::Scalar | SubqueryKind::Lateral => self.rule.apply_order(),
         }
     }
 
     fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
+        let has_subquery =
+            lateral_subquery(&plan).is_some() || has_expr(&plan, &|it| Ok(subquery_of(it).is_some()))?;
         let prepared = match plan {
-            LogicalPlan::Join(join) if self.kind == SubqueryKind::Lateral => {
-                self.prepare_join(join, config)?
+            _ if !has_subquery => plan,
+            _ if self.kind == SubqueryKind::Lateral && lateral_subquery(&plan).is_some() => {
+                map_subquery_plans(plan, &mut |subquery| prepare(subquery, config))?
             }
             LogicalPlan::Filter(_) | LogicalPlan::Projection(_) => self.prepare_expressions(plan, config)?,
             other => other,
         };
+        let mut rewritten = self.rule.rewrite(prepared, config)?;
+        if has_subquery {
+            rewritten.data = reveal_aggregates(rewritten.data)?;
+        }
         // The rule for `LATERAL` would skip the joins below one that it has rewritten.
-        Ok(Transformed { tnr: TreeNodeRecursion::Continue, ..self.rule.rewrite(prepared, config)? })
+        Ok(Transformed { tnr: TreeNodeRecursion::Continue, ..rewritten })
     }
 }
 
 impl Decorrelate {
     fn prepare_expressions(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<LogicalPlan> {
-        let outer = merge_schema(&plan.inputs());
         let prepare = |mut expr| {
             if let (SubqueryKind::Scalar, Expr::ScalarSubquery(subquery))
             | (
@@ -68,71 +77,39 @@ impl Decorrelate {
                 Expr::Exists(Exists { subquery, .. }) | Expr::InSubquery(InSubquery { subquery, .. }),
             ) = (self.kind, &mut expr)
             {
-                allowed::check_level(&subquery.subquery, &outer)?;
-                self.prepare(subquery, config)?;
+                subquery.subquery = Arc::new(prepare(LogicalPlan::clone(&subquery.subquery), config)?);
             }
             Ok(Transformed::yes(expr))
         };
         Ok(plan.map_expressions(|expr| expr.transform_up(prepare))?.data)
     }
+}
 
-    fn prepare_join(&self, mut join: Join, config: &dyn OptimizerConfig) -> Result<LogicalPlan> {
-        let table =
-            if let LogicalPlan::SubqueryAlias(alias) = &*join.right { &alias.input } else { &join.right };
-        let LogicalPlan::Subquery(subquery) = &**table else { return Ok(LogicalPlan::Join(join)) };
-        let mut subquery = subquery.clone();
-        if !is_correlated(&subquery.subquery) {
-            return Ok(LogicalPlan::Join(join));
-        }
-
-        // The wrapped rule would drop the keys that an earlier pass has extracted.
-        if !join.on.is_empty() {
-            return Err(unsupported(
-                "this form of LATERAL",
-                "use the outer row only in WHERE, without LIMIT, or write a plain join",
-            ));
-        }
-        let outer = join.left.schema();
-        let inner = subquery.subquery.schema();
-        if join
-            .filter
-            .iter()
-            .flat_map(Expr::column_refs)
-            .any(|it| outer.has_column(it) && inner.is_column_from_schema(it))
-        {
-            return Err(unsupported(
-                "the same table name inside and in ON",
-                "give the inner table another alias",
-            ));
-        }
-
-        self.prepare(&mut subquery, config)?;
-        let table = match Arc::make_mut(&mut join.right) {
-            LogicalPlan::SubqueryAlias(alias) => Arc::make_mut(&mut alias.input),
-            other => other,
-        };
-        *table = LogicalPlan::Subquery(subquery);
-        Ok(LogicalPlan::Join(join))
+/// The subquery keeps its output columns.
+fn prepare(subquery: LogicalPlan, config: &dyn OptimizerConfig) -> Result<LogicalPlan> {
+    if !is_correlated(&subquery) {
+        return Ok(subquery);
     }
+    let outputs = columns(subquery.schema());
+    let plan = keys::with_unique_keys(rewrite_correlated(subquery, &keys::lift_join_conditions)?, config)?;
+    let plan = rewrite_correlated(plan, &|node| Ok(node.map_children(hide_aggregates)?.data))?;
+    if columns(plan.schema()) == outputs { Ok(plan) } else { projected(plan, outputs) }
+}
 
-    /// The subquery keeps its output columns.
-    fn prepare(&self, subquery: &mut Subquery, config: &dyn OptimizerConfig) -> Result<()> {
-        if !is_correlated(&subquery.subquery) {
-            return Ok(());
-        }
-        let outputs = subquery.subquery.schema().columns();
-        let mut plan = LogicalPlan::clone(&subquery.subquery);
-        plan = rewrite_correlated(plan, &keys::lift_join_conditions)?;
-        plan = rewrite_correlated(plan, &|node| empty_groups::group_below_having(node, config))?;
-        if self.kind == SubqueryKind::Scalar {
-            plan = empty_groups::having_as_case(plan, config)?;
-        }
-        allowed::check(&plan, self.kind)?;
-        plan = keys::with_unique_keys(plan, config)?;
-        if plan.schema().columns() != outputs {
-            plan = LogicalPlanBuilder::from(plan).project(outputs.into_iter().map(Expr::Column))?.build()?;
-        }
-        subquery.subquery = Arc::new(plan);
-        Ok(())
+/// The rules take an aggregate without outer references for a correlated one, but they skip a `Subquery` node.
+fn hide_aggregates(input: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
+    if is_correlated(&input) || !input.exists(|node| Ok(matches!(node, LogicalPlan::Aggregate(_))))? {
+        return Ok(Transformed::no(input));
     }
+    Ok(Transformed::yes(LogicalPlan::Subquery(as_subquery(input))))
+}
+
+fn reveal_aggregates(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let revealed = plan.transform_up(|node| match node {
+        LogicalPlan::Subquery(hidden) if !is_correlated(&hidden.subquery) => {
+            Ok(Transformed::yes(Arc::unwrap_or_clone(hidden.subquery)))
+        }
+        other => Ok(Transformed::no(other)),
+    })?;
+    Ok(revealed.data)
 }

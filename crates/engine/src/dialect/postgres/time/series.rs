@@ -33,7 +33,7 @@ impl RelationPlanner for SeriesPlanner {
             TableFactor::Table { name, args: Some(arguments), alias, with_ordinality: false, .. }
                 if name.to_string().eq_ignore_ascii_case(NAME) =>
             {
-                (plan_arguments(NAME, arguments, "generate_series(…)", context)?, alias.clone())
+                (plan_arguments(NAME, arguments, context)?, alias.clone())
             }
             _ => return Ok(RelationPlanning::Original(Box::new(relation))),
         };
