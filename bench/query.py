@@ -1,6 +1,7 @@
 """Measures `POST /v1/query`: five analytical queries and the search for one trace beside embedded ClickHouse, the newest rows
 of a large table beside those of a small one, how soon an appended record is a row, a dashboard's panels at once, and beside
-DuckDB everyday queries, those of analysts, and queries that spill."""
+DuckDB everyday queries, those of analysts, and queries that spill. Four workloads (clicks, social, dashboard and search) run
+beside both, each with a table of its own."""
 
 import argparse
 import contextlib
@@ -16,18 +17,25 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 
 import query_analysts
+import query_clicks
+import query_comparison
+import query_dashboard
 import query_duckdb
 import query_events as events
 import query_everyday
 import query_large
 import query_panels
+import query_search
+import query_social
 from goals import at_most
 from operators import spread
 from query_rival import ClickHouse
+from query_workload import Workload
 from serve_kit import ask, in_turns, processor_seconds, stay_on_this_machine
 from streams import BATCH, RECORDS_A_SECOND, SEAL_AFTER, Daemon, daemon, times_to_row
 
 SMALL = 1_000_000
+WORKLOADS = {"clicks": query_clicks.WORKLOAD, "social": query_social.WORKLOAD, "dashboard": query_dashboard.WORKLOAD, "search": query_search.WORKLOAD}
 CREATED = "kind = 'change' AND change.operation = 'create'"
 POSTS = f"FROM social WHERE {CREATED} AND change.collection = 'social.feed.post' GROUP BY author"
 # Both engines understand these as they are.
@@ -223,8 +231,18 @@ def spill(bench: Bench, count: int, memory: str) -> None:
         query_large.measure(served, folder, memory)
 
 
+def beside_peers(bench: Bench, name: str, workload: Workload, scale: float) -> None:
+    count = workload.rows_at(scale)
+    folder = bench.home / f"{name}-{count}"
+    start = functools.partial(bench.served, f"{folder.name}/data")
+    query_comparison.fill(bench.binary, start, folder, workload, count)
+
+    print(f"CPU time of the workload `{name}` over {count:,} rows:", flush=True)
+    query_comparison.measure(start, folder, workload, bench.rounds)
+
+
 def main() -> None:
-    cases = ["five", "newest", "trace", "freshness", "everyday", "analysts", "panels", "spill"]
+    cases = ["five", "newest", "trace", "freshness", "everyday", "analysts", "panels", "spill", *WORKLOADS]
     parser = argparse.ArgumentParser(prog="cargo xtask bench query", description=__doc__)
     parser.add_argument("--loghold", required=True, help=argparse.SUPPRESS)
     parser.add_argument("--rounds", type=int, default=21)
@@ -235,6 +253,7 @@ def main() -> None:
     parser.add_argument("--analyst-events", type=int, default=SMALL // 2, metavar="N", help="the size of the table for the queries of analysts")
     parser.add_argument("--events", type=int, default=10 * SMALL, help="the size of the table for the panels, and for the queries that spill")
     parser.add_argument("--query-memory", default="1GiB", metavar="SIZE", help="the memory limit of the queries that spill")
+    parser.add_argument("--scale", type=float, default=1, metavar="FACTOR", help=f"multiplies the row counts of {', '.join(WORKLOADS)}")
     parser.add_argument("--home", type=pathlib.Path, metavar="DIR", help="keep the tables here, and use them again in the next run")
     given = parser.parse_args()
     stay_on_this_machine()
@@ -251,6 +270,7 @@ def main() -> None:
             "panels": lambda: panels(bench, given.events),
             "spill": lambda: spill(bench, given.events, given.query_memory),
         }
+        parts |= {name: functools.partial(beside_peers, bench, name, workload, given.scale) for name, workload in WORKLOADS.items()}
         for case in given.only:
             parts[case]()
 

@@ -114,13 +114,13 @@ def process_tree_usage(pid: int) -> tuple[float, bool]:
     return seconds, is_running
 
 
-def settled_cpu_seconds(served: Daemon) -> float:
-    """Returns the CPU time of the server and its engines once all are idle. An engine frees memory, or exits, after its response."""
+def settled_cpu_seconds(pid: int) -> float:
+    """Returns the CPU time of a process and its descendants once all are idle. An engine frees memory, or exits, after its response."""
     previous = -1.0
     while True:
         # A thread or an engine may exit while it is read.
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-            seconds, is_running = process_tree_usage(served.pid)
+            seconds, is_running = process_tree_usage(pid)
             if not is_running and abs(seconds - previous) < 0.001:
                 return seconds
             previous = seconds
@@ -128,9 +128,9 @@ def settled_cpu_seconds(served: Daemon) -> float:
 
 
 def loghold_milliseconds(served: Daemon, sql: str) -> float:
-    began = settled_cpu_seconds(served)
+    began = settled_cpu_seconds(served.pid)
     arrow_result(served, sql)
-    return (settled_cpu_seconds(served) - began) * 1000
+    return (settled_cpu_seconds(served.pid) - began) * 1000
 
 
 def duckdb_milliseconds(duck: duckdb.DuckDBPyConnection, sql: str) -> float:
@@ -157,10 +157,10 @@ def is_same_column(ours: pyarrow.Array, theirs: pyarrow.Array) -> bool:
         return False
 
 
-def difference(query: Query, ours: pyarrow.Table, theirs: pyarrow.Table) -> str | None:
+def difference(query: Query, ours: pyarrow.Table, theirs: pyarrow.Table, peer: str = "DuckDB") -> str | None:
     """Describes how two results differ. Columns are matched by position, because the engines name expressions differently."""
     if ours.shape != theirs.shape:
-        return f"Loghold has {ours.shape} rows and columns, and DuckDB {theirs.shape}"
+        return f"Loghold has {ours.shape} rows and columns, and {peer} {theirs.shape}"
     if not len(theirs):
         return "both results are empty, so the table is too small for this query"
     if not query.is_ordered:
@@ -168,7 +168,7 @@ def difference(query: Query, ours: pyarrow.Table, theirs: pyarrow.Table) -> str 
         ours, theirs = (table.rename_columns(names).sort_by([(name, "ascending") for name in names]) for table in (ours, theirs))
     for position, (our, their) in enumerate(zip(ours.columns, theirs.columns, strict=True), 1):
         if not is_same_column(our.combine_chunks(), their.combine_chunks()):
-            return f"column {position} differs. It begins with {our[:3].to_pylist()} in Loghold, and with {their[:3].to_pylist()} in DuckDB"
+            return f"column {position} differs. It begins with {our[:3].to_pylist()} in Loghold, and with {their[:3].to_pylist()} in {peer}"
     return None
 
 

@@ -46,7 +46,7 @@ def web_ui_queries(since: datetime.datetime) -> list[Query]:
 
 def wall_milliseconds(served: Daemon, queries: list[Query], clients: int) -> float:
     """Returns the time until the last result has arrived, and raises if a query fails."""
-    query_duckdb.settled_cpu_seconds(served)
+    query_duckdb.settled_cpu_seconds(served.pid)
     with concurrent.futures.ThreadPoolExecutor(clients) as pool:
         began = time.perf_counter()
         list(pool.map(lambda query: arrow_result(served, query.sql), queries))

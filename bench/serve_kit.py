@@ -64,7 +64,11 @@ def processor_seconds(pid: int) -> float:
     for thread in pathlib.Path(f"/proc/{pid}/task").iterdir():
         with contextlib.suppress(OSError):
             children += (thread / "children").read_text().split()
-    return sum(map(int, fields[11:15])) / os.sysconf("SC_CLK_TCK") + sum(processor_seconds(int(child)) for child in children)
+    try:
+        return sum(map(int, fields[11:15])) / os.sysconf("SC_CLK_TCK") + sum(processor_seconds(int(child)) for child in children)
+    except (FileNotFoundError, ProcessLookupError):
+        # A child was reaped meanwhile, so its time has moved to the parent.
+        return processor_seconds(pid)
 
 
 def stay_on_this_machine() -> None:
