@@ -101,7 +101,7 @@ pub(crate) fn is_correlated(plan: &LogicalPlan) -> Result<bool> {
 }
 
 /// Returns the schemas whose columns the subqueries of a node can use.
-fn scope_of(node: &LogicalPlan) -> Vec<DFSchemaRef> {
+pub(crate) fn scope_of(node: &LogicalPlan) -> Vec<DFSchemaRef> {
     let mut inputs = node.inputs();
     if lateral_subquery(node).is_some() {
         inputs.truncate(1);
@@ -109,7 +109,7 @@ fn scope_of(node: &LogicalPlan) -> Vec<DFSchemaRef> {
     inputs.into_iter().map(|input| Arc::clone(input.schema())).collect()
 }
 
-fn is_in_scope(value: &Expr, scope: &[DFSchemaRef]) -> bool {
+pub(crate) fn is_in_scope(value: &Expr, scope: &[DFSchemaRef]) -> bool {
     outer_column(value).is_some_and(|column| scope.iter().any(|schema| schema.has_column(column)))
 }
 

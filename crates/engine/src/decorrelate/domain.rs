@@ -62,6 +62,11 @@ impl Domain {
         Ok(Domain { values, fields, keys: repeatable("outer_values", LogicalPlan::Aggregate(keys))? })
     }
 
+    /// Returns whether there are `values`, and the domain has all of them.
+    pub(super) fn provides(&self, values: &[Expr]) -> bool {
+        !values.is_empty() && values.iter().all(|value| self.values.contains(value))
+    }
+
     /// Returns the key of an outer row, for the outer query.
     pub(super) fn key_of_row(&self) -> Result<Expr> {
         Ok(row_key(self.values.iter().map(as_own_value).collect::<Result<_>>()?))

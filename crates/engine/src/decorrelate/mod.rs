@@ -8,6 +8,7 @@
 //! | `simple` | finds the subqueries that are left to `DataFusion` |
 //! | `domain` | the distinct outer values, and their key |
 //! | `per_key` | evaluates a subquery for all keys |
+//! | `repeated_tables` | makes the copies of a correlated CTE agree |
 //! | `outer_rows` | joins the results with the outer rows |
 //! | `outer_types` | settles the types of outer values, before coercion |
 //!
@@ -17,6 +18,7 @@ mod domain;
 mod outer_rows;
 mod outer_types;
 mod per_key;
+mod repeated_tables;
 mod simple;
 
 use std::sync::Arc;
@@ -40,6 +42,8 @@ use crate::plans::{columns, filtered, has_expr, hidden_name, is_volatile, named_
 use crate::subplans::{ITERATION_ROWS, changes_with_iteration, repeatable_in_optimizer};
 
 pub(crate) use crate::decorrelate::outer_types::SettleOuterTypes;
+
+type Decorrelate = fn(LogicalPlan) -> Result<LogicalPlan>;
 
 /// Rewrites an analyzed plan, so that only simple correlated subqueries remain.
 pub(crate) fn decorrelate(plan: LogicalPlan) -> Result<LogicalPlan> {
@@ -93,7 +97,9 @@ fn with_finished_subqueries(node: LogicalPlan) -> Result<LogicalPlan> {
             };
 
             let mut plan = decorrelate(LogicalPlan::clone(&subquery.subquery))?;
-            if is_copied && !is_correlated(&plan)? {
+            // `DataFusion` would take the references of a lateral join for those of the subquery.
+            let has_lateral_join = !plan.all_out_ref_exprs().is_empty();
+            if (is_copied || has_lateral_join) && !is_correlated(&plan)? {
                 plan = repeatable_in_optimizer("subquery", plan)?;
             }
             *subquery = as_subquery(plan);

@@ -16,8 +16,10 @@ use datafusion::logical_expr::{
 };
 use engine_rows::{row_key, row_key_value};
 
+use crate::decorrelate::Decorrelate;
 use crate::decorrelate::domain::{Domain, Keyed};
 use crate::decorrelate::per_key::{join_on_key, per_key};
+use crate::decorrelate::repeated_tables::share_repeated_tables;
 use crate::decorrelate::simple::needs_domain;
 use crate::dialect::from_kernel;
 use crate::error::{invalid_query, rejected};
@@ -35,8 +37,6 @@ pub(super) struct OuterRows {
     /// Rewrites the subqueries within a subquery.
     decorrelate: Decorrelate,
 }
-
-type Decorrelate = fn(LogicalPlan) -> Result<LogicalPlan>;
 
 impl OuterRows {
     /// A subquery with a function such as `random()` must be evaluated for each row, even if two have the same values.
@@ -110,7 +110,7 @@ impl OuterRows {
     fn evaluate(&self, subquery: &LogicalPlan, guard: Option<&Expr>) -> Result<(Domain, Keyed)> {
         let source = filtered(self.source.clone(), guard.cloned())?;
         let domain = Domain::new(subquery, source, self.row_number.as_ref())?;
-        let rows = per_key(subquery, &domain)?;
+        let rows = per_key(share_repeated_tables(subquery.clone(), &domain, self.decorrelate)?, &domain)?;
         Ok((domain, Keyed { plan: (self.decorrelate)(rows.plan)?, ..rows }))
     }
 

@@ -2,11 +2,10 @@
 //!
 //! Each table is crossed with the keys. Each group, window, limit and join above it then keeps the keys apart.
 
-use std::cell::RefCell;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
-use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{DFSchema, NullEquality};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::functions_window::expr_fn::row_number;
@@ -21,30 +20,16 @@ use crate::error::rejected;
 use crate::optimizer::{Ordered, RowOrder};
 use crate::outer_references::{is_correlated, lateral_subquery, map_named_expressions};
 use crate::plans::{columns, extended, filtered, hidden_column, hidden_name, named_like, projected};
-use crate::subplans::repeatable;
 
 /// The window functions that an `ORDER BY` would change: without one, all rows are peers.
 const RANKS: [&str; 4] = ["cume_dist", "dense_rank", "percent_rank", "rank"];
 
-pub(super) fn per_key(subquery: &LogicalPlan, domain: &Domain) -> Result<Keyed> {
-    let mut tables = Vec::new();
-    subquery.apply(|node| {
-        if matches!(node, LogicalPlan::SubqueryAlias(_)) {
-            tables.push(node);
-        }
-        Ok(TreeNodeRecursion::Continue)
-    })?;
-
-    let is_repeated = |table: &LogicalPlan| tables.iter().filter(|other| **other == table).count() > 1;
-    let repeated =
-        tables.iter().filter(|table| is_repeated(table)).map(|table| (LogicalPlan::clone(table), None));
-    Rewriter { domain, repeated: RefCell::new(repeated.collect()) }.rewrite(subquery.clone())
+pub(super) fn per_key(subquery: LogicalPlan, domain: &Domain) -> Result<Keyed> {
+    Rewriter { domain }.rewrite(subquery)
 }
 
 struct Rewriter<'d> {
     domain: &'d Domain,
-    /// The tables that occur twice, as a correlated CTE can. Each has its columns and then the key, once it is rewritten.
-    repeated: RefCell<Vec<(LogicalPlan, Option<LogicalPlan>)>>,
 }
 
 fn unsupported(construct: &str, hint: &str) -> DataFusionError {
@@ -64,13 +49,14 @@ impl Rewriter<'_> {
                 self.domain.with_values(LogicalPlan::Distinct(Distinct::All(Arc::new(rows))), key)
             }
             LogicalPlan::Distinct(Distinct::On(distinct)) => self.distinct_on(distinct),
-            LogicalPlan::Filter(_) | LogicalPlan::Unnest(_) => self.passed_through(plan),
+            LogicalPlan::Filter(_) | LogicalPlan::SubqueryAlias(_) | LogicalPlan::Unnest(_) => {
+                self.passed_through(plan)
+            }
             LogicalPlan::Join(_) => self.join(plan),
             LogicalPlan::Limit(limit) => self.limit(limit),
             LogicalPlan::Projection(projection) => self.projection(projection),
             // The operators above that need the order have its keys by now.
             LogicalPlan::Sort(sort) if sort.fetch.is_none() => self.rewrite(Arc::unwrap_or_clone(sort.input)),
-            LogicalPlan::SubqueryAlias(_) => self.table(plan),
             LogicalPlan::Union(union) => self.union(union.inputs, &union.schema),
             LogicalPlan::Values(values) => self.values(values),
             LogicalPlan::Window(window) => self.window(window),
@@ -109,28 +95,6 @@ impl Rewriter<'_> {
     fn passed_through(&self, node: LogicalPlan) -> Result<Keyed> {
         let (node, input) = self.with_keyed_input(node)?;
         Ok(Keyed { plan: node.recompute_schema()?, ..input })
-    }
-
-    fn table(&self, table: LogicalPlan) -> Result<Keyed> {
-        let known =
-            self.repeated.borrow().iter().find(|(other, _)| *other == table).map(|(_, rows)| rows.clone());
-        let rows = match known {
-            None => return self.passed_through(table),
-            Some(Some(rows)) => rows,
-            Some(None) => {
-                let rows = self.passed_through(table.clone())?;
-                let outputs = [columns(table.schema()), vec![rows.key()?]].concat();
-                let rows = repeatable("correlated_cte", projected(rows.plan, outputs)?)?;
-                self.repeated.borrow_mut().insert(0, (table.clone(), Some(rows.clone())));
-                rows
-            }
-        };
-
-        let key = hidden_name("key");
-        let mut outputs = columns(rows.schema());
-        let own_key = outputs.pop().map(|column| column.alias(&key));
-        outputs.extend(own_key);
-        self.domain.with_values(projected(rows, outputs)?, key)
     }
 
     /// The branch of a union has the column names of the union, whatever its expressions are called.

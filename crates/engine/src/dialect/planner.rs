@@ -2,7 +2,8 @@
 //!
 //! `DataFusion` has no hook for a `SELECT`, only one for a table. So [`prepare`] turns each `SELECT …` into
 //! `SELECT * FROM TABLE((SELECT …))`, which `DataFusion` hands to [`SelectPlanner`] when the CTEs and the outer queries
-//! are known. The hook hands a finished plan back to `DataFusion` as `TABLE(index)`.
+//! are known. The hook hands a finished plan back to `DataFusion` as `TABLE(index)`. With an alias, the table is the
+//! body of a CTE.
 
 use std::sync::{Arc, Mutex};
 use std::{iter, mem, ptr};
@@ -35,6 +36,7 @@ use crate::dialect::walk::{Visitor, walk};
 use crate::ipc::locked;
 use crate::optimizer::hide_dependencies;
 use crate::semantics::Semantics;
+use crate::subplans::wrapped_cte_body;
 
 /// The hook for one statement.
 #[derive(Debug)]
@@ -53,6 +55,9 @@ impl RelationPlanner for SelectPlanner {
         context: &mut dyn RelationPlannerContext,
     ) -> Result<RelationPlanning> {
         let plan = match relation {
+            TableFactor::TableFunction { expr: Expr::Subquery(body), alias: Some(_) } => {
+                wrapped_cte_body(context.plan(derived_table(body, None))?)?
+            }
             TableFactor::TableFunction { expr: Expr::Subquery(query), .. } => {
                 self.plan_query(query, context)?
             }
@@ -257,6 +262,14 @@ impl Visitor for Preparer {
             && let TableFactor::TableFunction { expr: Expr::Subquery(inner), .. } = relation
         {
             inner.order_by = query.order_by.take();
+        }
+
+        for cte in query.with.iter_mut().flat_map(|with| &mut with.cte_tables) {
+            if !self.recursive_ctes.contains(&ptr::from_ref(&*cte.query)) {
+                let alias = Some(table_alias(cte.alias.name.clone()));
+                let body = TableFactor::TableFunction { expr: Expr::Subquery(cte.query.clone()), alias };
+                *cte.query = *query_of(SetExpr::Select(Box::new(select_all(single_table(body))?)));
+            }
         }
         Ok(())
     }

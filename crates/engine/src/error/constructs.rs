@@ -12,9 +12,9 @@ pub(crate) const UNPIVOT_HINT: &str = "write FROM t, LATERAL (VALUES ('a', t.a),
 pub(crate) const SAMPLE_HINT: &str = "write WHERE random() < 0.1, or ORDER BY random() LIMIT 100";
 pub(crate) const ORDINALITY_HINT: &str =
     "write LATERAL (SELECT value, row_number() OVER () AS position FROM unnest(list) u(value)) t";
-pub(crate) const ASOF_HINT: &str = "move other conditions to WHERE, or write LEFT JOIN LATERAL (SELECT … WHERE … ORDER BY time DESC LIMIT 1) b ON true";
+pub(crate) const ASOF_HINT: &str = "filter the right table in a subquery, or write LEFT JOIN LATERAL (SELECT … WHERE … ORDER BY time DESC LIMIT 1) b ON true";
 const ELEMENTS_HINT: &str =
-    "write a subquery, as in (SELECT list(x + 1) FROM unnest(numbers) t(x) WHERE x > 0)";
+    "write a subquery, as in (SELECT coalesce(list(x + 1), []) FROM unnest(numbers) t(x) WHERE x > 0)";
 
 const LAMBDA_FUNCTIONS: [&str; 8] = [
     "array_apply",

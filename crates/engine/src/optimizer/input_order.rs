@@ -30,6 +30,9 @@ use crate::table::record_column;
 /// Begins the name of a table whose rows have no order.
 pub(crate) const UNORDERED_TABLE: &str = "#unordered";
 
+/// Begins the names of the sort keys of a subplan.
+const SORT_KEY: &str = "#sort_key";
+
 const PICKING: [&str; 2] = ["first_value", "last_value"];
 const COLLECTING: [&str; 2] = ["array_agg", "string_agg"];
 
@@ -255,13 +258,17 @@ fn ordered_subplan(scan: &TableScan, subplan: &Subplan) -> Result<Option<Ordered
     let numbered = inner_order
         .iter()
         .enumerate()
-        .map(|(index, key)| key.expr.clone().alias(format!("#sort_key{index}")));
-    let widened =
-        projected(inner.plan, columns(subplan.plan().schema()).into_iter().chain(numbered).collect())?;
+        .map(|(index, key)| key.expr.clone().alias(format!("{SORT_KEY}{index}")));
+    let mut own = columns(subplan.plan().schema());
+    own.retain(|column| !column.try_as_col().is_some_and(|it| it.name.starts_with(SORT_KEY)));
+    let own_count = own.len();
+    let widened = projected(inner.plan, own.into_iter().chain(numbered).collect())?;
     let rows = subplan.widened(widened).read_as(scan.table_name.clone())?;
 
+    // The scan has the sort keys too, if it was widened before.
     let mut outputs = columns(rows.schema());
-    let key_columns = outputs.split_off(scan.projected_schema.fields().len());
+    outputs.truncate(scan.projected_schema.fields().len());
+    let key_columns = columns(rows.schema()).split_off(own_count);
     let order: Vec<_> =
         inner_order.iter().zip(key_columns).map(|(key, column)| key.with_expr(column)).collect();
     let (keys, key_outputs) = hidden_keys(&order);

@@ -18,6 +18,7 @@ mod merge_joins;
 mod null_safe_joins;
 mod operator;
 mod projection_pushdown;
+mod recursive_order;
 mod rules;
 mod scalar_subqueries;
 mod scans;
@@ -72,6 +73,7 @@ pub(crate) fn with_rules(
         physical_rules.push(Arc::new(few_groups::AggregateFewGroups));
     }
 
+    physical_rules.push(Arc::new(recursive_order::KeepRecursiveOrder));
     physical_rules.push(Arc::new(windows::StreamWindows));
     physical_rules.push(Arc::new(scans::ReplaceScans));
     if mode != MemoryMode::LowMemory {

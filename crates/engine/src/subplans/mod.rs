@@ -6,10 +6,12 @@
 //! | module | job |
 //! |---|---|
 //! | `ctes` | decides which CTEs are materialized, and turns those into subplans |
+//! | `exact_field` | gives the output of a materialized subplan the schema that its readers expect |
 //! | `query_plans` | inlines subplans, and joins the remaining ones into one plan after they are optimized |
 //! | `reads` | finds the columns and rows of a subplan that its readers need |
 
 mod ctes;
+mod exact_field;
 mod query_plans;
 mod reads;
 
@@ -31,7 +33,7 @@ use datafusion::physical_plan::ExecutionPlan;
 
 use crate::plans::{columns, contains, is_volatile, named_like, projected};
 
-pub(crate) use crate::subplans::ctes::{inline_ctes, with_cte_subplans};
+pub(crate) use crate::subplans::ctes::{inline_ctes, with_cte_subplans, wrapped_cte_body};
 pub(crate) use crate::subplans::query_plans::QueryPlans;
 
 /// The most operators in all copies of a plan. Relations that each read the previous one twice grow exponentially.
@@ -110,7 +112,7 @@ impl TableProvider for Subplan {
         use TableProviderFilterPushDown::{Inexact, Unsupported};
         Ok(filters
             .iter()
-            .map(|filter| if reads::cannot_fail(filter) { Inexact } else { Unsupported })
+            .map(|filter| if reads::cannot_fail(filter, &self.schema) { Inexact } else { Unsupported })
             .collect())
     }
 
@@ -183,7 +185,7 @@ pub(crate) fn changes_with_iteration(plan: &LogicalPlan) -> Result<bool> {
 pub(crate) const ITERATION_ROWS: &str = "#iteration";
 
 /// Returns whether a plan must be materialized if it is read so many times.
-fn needs_materializing(plan: &LogicalPlan, reads: usize) -> Result<bool> {
+pub(crate) fn needs_materializing(plan: &LogicalPlan, reads: usize) -> Result<bool> {
     use LogicalPlan as Node;
     if reads < 2 {
         return Ok(false);

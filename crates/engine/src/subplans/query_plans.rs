@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use datafusion::arrow::datatypes::Schema;
 use datafusion::common::DFSchema;
 use datafusion::common::tree_node::{Transformed, TreeNodeRecursion};
 use datafusion::error::Result;
@@ -13,6 +12,7 @@ use datafusion::logical_expr::{
 };
 
 use crate::plans::{columns, projected};
+use crate::subplans::exact_field::with_exact_fields;
 use crate::subplans::reads::{narrowed, positions};
 use crate::subplans::{Subplan, needs_materializing, visit_evaluations};
 
@@ -77,6 +77,11 @@ impl QueryPlans {
 
             let (plan, kept) = narrowed(&subplan.plan, &reads)?;
             let plan = optimize(plan)?;
+            let plan = if kept.is_empty() {
+                plan
+            } else {
+                with_exact_fields(plan, &subplan.schema.project(&kept)?)?
+            };
             let readers = query.transform_up_with_subqueries(|node| match &node {
                 LogicalPlan::TableScan(scan) if Subplan::of(&node).is_some_and(|it| it.id == subplan.id) => {
                     read_materialized(scan, subplan, &plan, &kept).map(Transformed::yes)
@@ -154,12 +159,8 @@ fn read_materialized(
     plan: &LogicalPlan,
     kept: &[usize],
 ) -> Result<LogicalPlan> {
-    let schema = if kept.is_empty() {
-        Schema::clone(plan.schema().as_arrow())
-    } else {
-        subplan.schema.project(kept)?
-    };
-    let schema = Arc::new(DFSchema::try_from_qualified_schema(scan.table_name.clone(), &schema)?);
+    let schema =
+        Arc::new(DFSchema::try_from_qualified_schema(scan.table_name.clone(), plan.schema().as_arrow())?);
     let indices = positions(scan).into_iter().filter_map(|position| kept.binary_search(&position).ok());
     let outputs = indices.map(|index| Expr::from(schema.qualified_field(index))).collect();
 

@@ -2,25 +2,36 @@
 
 use std::collections::BTreeSet;
 
+use datafusion::arrow::datatypes::{DataType, Schema};
 use datafusion::common::Column;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
 use datafusion::logical_expr::utils::{conjunction, disjunction};
-use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, Operator, TableScan, lit};
+use datafusion::logical_expr::{BinaryExpr, Expr, LogicalPlan, LogicalPlanBuilder, Operator, TableScan, lit};
 
 use crate::plans::{filtered, projected};
 
-/// Returns whether a filter only compares columns with constants. Others stay out of a subplan, because `AS MATERIALIZED`
-/// is the usual way to keep a cast from the rows that a CTE drops.
-pub(super) fn cannot_fail(filter: &Expr) -> bool {
+/// The functions of a filter that fail for no value of a column.
+const SAFE_FUNCTIONS: [&str; 5] = ["date_part", "date_trunc", "lower", "starts_with", "upper"];
+
+/// Returns whether a filter has a result for any row. Others stay out of a subplan, because `AS MATERIALIZED` is the usual
+/// way to keep a cast from the rows that a CTE drops.
+pub(super) fn cannot_fail(filter: &Expr, schema: &Schema) -> bool {
     use Operator::{And, Eq, Gt, GtEq, Lt, LtEq, NotEq, Or};
+    let is_safe = |operand: &Expr| cannot_fail(operand, schema);
     match filter {
         Expr::BinaryExpr(BinaryExpr { left, op: And | Or | Eq | NotEq | Lt | LtEq | Gt | GtEq, right }) => {
-            cannot_fail(left) && cannot_fail(right)
+            is_safe(left) && is_safe(right)
         }
-        Expr::InList(list) => cannot_fail(&list.expr) && list.list.iter().all(cannot_fail),
-        Expr::Like(like) => cannot_fail(&like.expr) && like.pattern.as_literal().is_some(),
-        Expr::IsNull(operand) | Expr::IsNotNull(operand) | Expr::Not(operand) => cannot_fail(operand),
+        Expr::Cast(cast) if cast.field.data_type() == &DataType::Date32 => cast
+            .expr
+            .try_as_col()
+            .and_then(|column| schema.field_with_name(&column.name).ok())
+            .is_some_and(|field| matches!(field.data_type(), DataType::Timestamp(..))),
+        Expr::InList(list) => is_safe(&list.expr) && list.list.iter().all(is_safe),
+        Expr::Like(like) => is_safe(&like.expr) && like.pattern.as_literal().is_some(),
+        Expr::IsNull(operand) | Expr::IsNotNull(operand) | Expr::Not(operand) => is_safe(operand),
+        Expr::ScalarFunction(call) => SAFE_FUNCTIONS.contains(&call.name()) && call.args.iter().all(is_safe),
         other => matches!(other, Expr::Column(_) | Expr::Literal(..)),
     }
 }
@@ -47,7 +58,11 @@ pub(super) fn narrowed(plan: &LogicalPlan, reads: &[TableScan]) -> Result<(Logic
     if outputs.is_empty() {
         outputs.push(lit(true));
     }
-    Ok((projected(filtered(plan.clone(), conditions)?, outputs)?, kept.into_iter().collect()))
+    let mut rows = projected(filtered(plan.clone(), conditions)?, outputs)?;
+    if let Some(limits) = reads.iter().map(|read| read.fetch).collect::<Option<Vec<_>>>() {
+        rows = LogicalPlanBuilder::from(rows).limit(0, limits.into_iter().max())?.build()?;
+    }
+    Ok((rows, kept.into_iter().collect()))
 }
 
 /// Returns what a read demands of one column. A condition on several could not move below a grouping by one of them.
