@@ -19,8 +19,8 @@ class Rule:
 
 
 RULES = {
-    "cached expressions": Rule(
-        r"cached\(",
+    "expressions of dictionaries": Rule(
+        "GroupExec",
         lines("""
             SELECT left(s, 15), count(*), sum(length(digits)), count(*) FILTER (WHERE <text_test>) FROM v GROUP BY 1
             SELECT id, <of_text>, <of_text> FROM v WHERE <text_test> AND <sample>
@@ -28,8 +28,8 @@ RULES = {
             SELECT count(*), sum(id) FROM v WHERE coalesce(lower(digits), 'a') = <text_in_list> OR <text_in_list> = 'b'
         """),
     ),
-    "few groups": Rule(
-        "few_groups",
+    "hash aggregates": Rule(
+        "GroupExec",
         lines("""
             SELECT count(*), sum(c), sum(c * c), min(k), max(total) FROM (SELECT s AS k, count(*) AS c, sum(n) AS total FROM v GROUP BY s) q
             SELECT (<json_column> ->> 'a'), <tied>, <aggregate> FILTER (WHERE <bool>), count(*) FROM v GROUP BY 1, 2

@@ -10,13 +10,11 @@ use crate::decorrelate::decorrelate;
 use crate::dialect::apply_analyzer_rules;
 use crate::error::rejected;
 use crate::outer_references::{outer_column, outer_values};
-use crate::session::Session;
 use crate::subplans::with_cte_subplans;
 
 /// `DataFusion`'s own analysis would reject most correlated subqueries before they are rewritten.
 pub(crate) fn analyze(plan: LogicalPlan, state: &SessionState) -> Result<LogicalPlan> {
     let plan = with_cte_subplans(plan, &|cte| analyze(cte, state))?;
-    let plan = Session::of(state.config())?.with_string_views(plan)?;
     let plan = apply_analyzer_rules(plan, state)?;
     if let Some(Column { name, .. }) = outer_values(&plan)?.first().and_then(outer_column) {
         let message =

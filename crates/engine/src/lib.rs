@@ -9,6 +9,7 @@
 //! | `ipc` | the pipes to the server, which supplies all tables and file contents |
 //! | `table/` | exposes those tables to `DataFusion` |
 //! | `scan/` | reads their files: skips rows, and works ahead |
+//! | `aggregate/` | groups the rows of a scan without expanding their dictionaries |
 //! | `catalog/` | `pg_catalog` and `information_schema`, which describe those tables |
 //! | `dialect/` | resolves names, and adds to `DataFusion`'s SQL dialect |
 //! | `plans`, `outer_references` | build and inspect logical plans |
@@ -22,9 +23,10 @@
 //! | `panics` | records the panics of all threads |
 //! | `error/` | converts errors into messages with a position and a hint |
 //!
-//! Per-row code belongs in `engine_rows`, because this crate is always compiled without optimisation.
+//! Per-row code belongs in `engine_rows`, because release builds optimise this crate only for size.
 
 mod affinity;
+mod aggregate;
 mod analysis;
 mod catalog;
 mod decorrelate;

@@ -13,6 +13,7 @@ use datafusion::error::Result;
 use datafusion::execution::memory_pool::{
     GreedyMemoryPool, MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation,
 };
+use engine_rows::PageCache;
 use query_wire::MemoryMode;
 
 use crate::ipc::locked;
@@ -25,8 +26,11 @@ const MEMORY_PER_THREAD: usize = 128 << 20;
 const UNTRACKED_BYTES: usize = 32 << 20;
 const UNTRACKED_BYTES_PER_THREAD: usize = 16 << 20;
 
-/// An engine with less memory has none to spare for reading ahead.
+/// An engine with less memory has none to spare for reading ahead, or for decoded pages.
 const READ_AHEAD_FROM_BYTES: usize = 128 << 20;
+
+/// The cache of pages shrinks by this many times what operators hold, because they may double before they report it.
+const PAGE_BYTES_PER_OPERATOR_BYTE: usize = 2;
 
 /// The sizes that follow from the memory limit.
 #[derive(Clone, Copy, Debug)]
@@ -35,6 +39,8 @@ pub(crate) struct MemoryBudget {
     pub(crate) threads: usize,
     /// The size of the cache of Parquet metadata, and also of the cache of byte ranges.
     pub(crate) cache_bytes: usize,
+    /// The size of the cache of decoded pages, while no operator needs memory.
+    pub(crate) page_bytes: usize,
     /// What all scans together may take for row groups that they read ahead. Footers may take half as much again.
     read_ahead_bytes: usize,
     pub(crate) batch_rows: usize,
@@ -66,6 +72,7 @@ impl MemoryBudget {
             mode,
             threads,
             cache_bytes,
+            page_bytes: if is_low { 0 } else { memory.saturating_sub(READ_AHEAD_FROM_BYTES) * 2 / 5 },
             read_ahead_bytes,
             batch_rows,
             merge_fan_in,
@@ -110,6 +117,8 @@ impl ReadAheadMemory {
 pub(crate) struct OperatorPool {
     budget: MemoryBudget,
     usage: Mutex<Usage>,
+    /// It gives way to the operators, so that it never makes one spill.
+    pages: Arc<PageCache>,
 }
 
 #[derive(Debug, Default)]
@@ -133,8 +142,14 @@ impl Usage {
 }
 
 impl OperatorPool {
-    pub(crate) fn new(budget: MemoryBudget) -> OperatorPool {
-        OperatorPool { budget, usage: Mutex::default() }
+    pub(crate) fn new(budget: MemoryBudget, pages: Arc<PageCache>) -> OperatorPool {
+        OperatorPool { budget, usage: Mutex::default(), pages }
+    }
+
+    fn add(&self, usage: &mut Usage, reservation: &MemoryReservation, additional: usize) {
+        usage.update(reservation.consumer(), |bytes| bytes + additional);
+        let needed = (usage.spillable + usage.unspillable).saturating_mul(PAGE_BYTES_PER_OPERATOR_BYTE);
+        self.pages.shrink_to(self.budget.page_bytes.saturating_sub(needed));
     }
 
     fn must_spill(&self, usage: &Usage, reservation: &MemoryReservation, additional: usize) -> bool {
@@ -158,7 +173,7 @@ impl MemoryPool for OperatorPool {
     }
 
     fn grow(&self, reservation: &MemoryReservation, additional: usize) {
-        locked(&self.usage).update(reservation.consumer(), |bytes| bytes + additional);
+        self.add(&mut locked(&self.usage), reservation, additional);
     }
 
     fn shrink(&self, reservation: &MemoryReservation, shrink: usize) {
@@ -171,7 +186,7 @@ impl MemoryPool for OperatorPool {
         if additional > available || self.must_spill(&usage, reservation, additional) {
             return resources_err!("{} cannot get {additional} more bytes", reservation.consumer().name());
         }
-        usage.update(reservation.consumer(), |bytes| bytes + additional);
+        self.add(&mut usage, reservation, additional);
         Ok(())
     }
 

@@ -6,10 +6,11 @@ use std::io;
 
 use query_wire::{MemoryMode, Protections};
 use rustix::fs::{Mode, OFlags};
-use rustix::process::{Resource, Rlimit, getrlimit, setpriority_process, setrlimit};
+use rustix::process::{Resource, Rlimit, getrlimit, nice, setrlimit};
 
-/// The lowest priority, so that the server always gets the CPU first.
-const NICE: i32 = 19;
+/// An engine gets a fifth of the CPU time of a busy process with the server's priority. At the lowest priority it would get
+/// a seventieth, so other programs could starve its queries.
+const NICE_INCREMENT: i32 = 7;
 
 const PROBED_BYTES: usize = 64 << 20;
 
@@ -21,7 +22,7 @@ pub(crate) fn restrict_process(memory: u64, mode: MemoryMode) -> io::Result<()> 
     limit_memory(memory);
     // A spill file has no name, so it stays open until it is no longer needed.
     host::allow_handles();
-    let _best_effort = setpriority_process(None, NICE);
+    let _best_effort = nice(NICE_INCREMENT);
     let _best_effort = host::request_long_slice();
     if let Some(score) = host::process_calls().proc_path("self/oom_score_adj")
         && let Ok(file) = rustix::fs::open(score, OFlags::WRONLY, Mode::empty())

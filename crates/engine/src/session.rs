@@ -11,10 +11,10 @@ use datafusion::execution::memory_pool::MemoryPool;
 use datafusion::execution::object_store::ObjectStoreUrl;
 use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::{SessionState, SessionStateBuilder};
-use datafusion::logical_expr::LogicalPlan;
 use datafusion::optimizer::Analyzer;
 use datafusion::prelude::{SessionConfig, SessionContext};
-use query_wire::{MemoryMode, Protocol};
+use engine_rows::PageCache;
+use query_wire::{ORACLE_VARIABLE, Protocol};
 
 use crate::catalog::PushJoinKeys;
 use crate::decorrelate::SettleOuterTypes;
@@ -24,7 +24,7 @@ use crate::memory::{MemoryBudget, OperatorPool, ReadAheadMemory};
 use crate::optimizer::{self, BaseRules, InputOrder};
 use crate::semantics::Semantics;
 use crate::spill::SpillFiles;
-use crate::table::{RangeCache, RecordLimitPushdown, RecordOrder, with_string_views};
+use crate::table::{RangeCache, RecordLimitPushdown, RecordOrder};
 
 const SETTINGS: [(&str, &str); 10] = [
     ("sql_parser.collect_spans", "true"),
@@ -60,7 +60,11 @@ impl Session {
         for (name, value) in SETTINGS {
             config.options_mut().set(&format!("datafusion.{name}"), value)?;
         }
-        let pool: Arc<dyn MemoryPool> = Arc::new(OperatorPool::new(budget));
+        let pages = Arc::new(PageCache::default());
+        let pool: Arc<dyn MemoryPool> = Arc::new(OperatorPool::new(budget, Arc::clone(&pages)));
+        if std::env::var_os(ORACLE_VARIABLE).is_none() {
+            config.set_extension(pages);
+        }
         config.set_extension(Arc::new(RangeCache::new(budget.cache_bytes)));
         config.set_extension(Arc::new(ReadAheadMemory::new(budget, Arc::clone(&pool))));
         let runtime = RuntimeEnvBuilder::new()
@@ -84,6 +88,11 @@ impl Session {
         config.get_extension().ok_or_else(|| internal_datafusion_err!("a query has no session"))
     }
 
+    /// Returns `None` if scans and aggregates are left to `DataFusion`.
+    fn pages(&self) -> Option<Arc<PageCache>> {
+        self.config.get_extension()
+    }
+
     fn state(&self, semantics: Semantics) -> &SessionState {
         let state = match semantics {
             Semantics::DuckDb => &self.duckdb_state,
@@ -100,17 +109,13 @@ impl Session {
         let mut rules = Analyzer::new().rules;
         rules.insert(0, Arc::new(InputOrder));
         rules.insert(rules.len() - 1, Arc::new(SettleOuterTypes));
-        let builder = optimizer::with_rules(builder, self.base_rules.clone(), self.budget.mode)
-            .with_analyzer_rules(rules)
-            .with_optimizer_rule(Arc::new(RecordLimitPushdown))
-            .with_optimizer_rule(Arc::new(RecordOrder))
-            .with_optimizer_rule(Arc::new(PushJoinKeys));
+        let builder =
+            optimizer::with_rules(builder, self.base_rules.clone(), self.budget.mode, self.pages().is_some())
+                .with_analyzer_rules(rules)
+                .with_optimizer_rule(Arc::new(RecordLimitPushdown))
+                .with_optimizer_rule(Arc::new(RecordOrder))
+                .with_optimizer_rule(Arc::new(PushJoinKeys));
         dialect::register(builder, semantics).build()
-    }
-
-    /// Lets aggregates scan string views, unless memory is short: a view keeps its whole Parquet page alive.
-    pub(crate) fn with_string_views(&self, plan: LogicalPlan) -> Result<LogicalPlan> {
-        if self.budget.mode == MemoryMode::LowMemory { Ok(plan) } else { with_string_views(plan) }
     }
 
     pub(crate) fn function_names(&self, protocol: &Protocol) -> Vec<&str> {
@@ -129,6 +134,10 @@ impl Session {
         protocol: &Protocol,
         link: &ServerLink,
     ) -> Result<SessionContext> {
+        if let Some(pages) = self.pages() {
+            pages.start_query(self.budget.page_bytes);
+        }
+
         let shared = self.state(Semantics::for_protocol(protocol));
         let mut config = shared.config().clone();
         if let Protocol::Postgres(request) = protocol {

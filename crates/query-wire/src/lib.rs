@@ -41,6 +41,9 @@ pub struct Protections {
     pub has_sandbox: bool,
 }
 
+/// For tests: with this environment variable, `DataFusion`'s reader and aggregates replace those of the engine.
+pub const ORACLE_VARIABLE: &str = "LOGHOLD_TEST_DATAFUSION_OPERATORS";
+
 /// The maximum payload size of a result frame or of one file read.
 pub const PAYLOAD_BYTES_MAX: usize = 512 << 10;
 

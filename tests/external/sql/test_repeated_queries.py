@@ -44,7 +44,7 @@ def test_generated_aggregates_stay_right_while_their_tables_change(streams: Stre
     generator = Generator(reference.grammar, dice)
     candidates = (generator.query() for _ in range(GENERATED_PER_CACHED * count))
     aggregates = (query for query in candidates if re.search(r"\b(count|sum|avg|min|max)\(", query.sql()))
-    cached = (query for query in aggregates if "CachedAggregateExec" in str(reference.run_own(f"EXPLAIN {query.sql()}")))
+    cached = (query for query in aggregates if "cached=true" in str(reference.run_own(f"EXPLAIN {query.sql()}")))
     queries = [query for _, query in zip(range(count), cached, strict=False)]
     assert len(queries) == count
 

@@ -2,17 +2,15 @@
 
 mod aggregate_statistics;
 mod barrier;
-mod cached_aggregates;
-mod cached_exprs;
 mod dependencies;
 mod distinct_counts;
 mod dynamic_filters;
 mod false_properties;
-mod few_groups;
 mod field_pushdown;
 mod filter_pushdown;
 mod first_last;
 mod group_estimate;
+mod hash_aggregates;
 mod input_order;
 mod merge_joins;
 mod null_safe_joins;
@@ -25,7 +23,6 @@ mod scans;
 mod shared_percentiles;
 mod sort_limits;
 mod sorted_lists;
-mod stream_input;
 mod subqueries;
 mod top_k;
 mod top_rows;
@@ -51,6 +48,7 @@ pub(crate) fn with_rules(
     builder: SessionStateBuilder,
     base: BaseRules,
     mode: MemoryMode,
+    uses_vectors: bool,
 ) -> SessionStateBuilder {
     let estimates = StatisticsRegistry::with_providers(vec![Arc::new(group_estimate::GroupEstimate)]);
     let mut builder = builder.with_statistics_registry(estimates).with_optimizer_rules(base.logical);
@@ -61,23 +59,20 @@ pub(crate) fn with_rules(
         builder = builder.with_optimizer_rule(Arc::new(distinct_counts::DistinctCountsBySorting));
         // This rule comes first, so that `DataFusion`'s rules add the sorts that its joins require.
         physical_rules.insert(0, Arc::new(merge_joins::MergeJoins));
-        physical_rules.push(Arc::new(top_k::LargeTopKBySorting));
     } else {
         // This rule needs more memory than `DataFusion`'s plan, which can sort its input and finish one group at a time.
         builder = builder.with_optimizer_rule(Arc::new(sorted_lists::SortListsAfterGrouping));
         // These two trade memory for speed: they hold several rows for each key.
         builder = builder.with_optimizer_rule(Arc::new(first_last::GroupedFirstLast));
         physical_rules.push(Arc::new(top_rows::SortOnlyTopRows));
-        // The memory pool does not count the caches of these two.
-        physical_rules.push(Arc::new(cached_exprs::CacheExprs));
-        physical_rules.push(Arc::new(few_groups::AggregateFewGroups));
     }
 
+    physical_rules.push(Arc::new(top_k::LargeTopKBySorting));
     physical_rules.push(Arc::new(recursive_order::KeepRecursiveOrder));
     physical_rules.push(Arc::new(windows::StreamWindows));
     physical_rules.push(Arc::new(scans::ReplaceScans));
-    if mode != MemoryMode::LowMemory {
-        physical_rules.push(Arc::new(cached_aggregates::CacheAggregates));
+    if mode != MemoryMode::LowMemory && uses_vectors {
+        physical_rules.push(Arc::new(hash_aggregates::ReplaceHashAggregates));
     }
     physical_rules.push(Arc::new(scalar_subqueries::SerializeScalarSubqueries));
 

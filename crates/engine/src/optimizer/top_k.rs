@@ -1,4 +1,5 @@
-//! Replaces a top-k sort with a large limit by a full sort and a limit, because the heap of a top-k cannot spill.
+//! Replaces a top-k sort with a large limit by a full sort and a limit, because the heap of a top-k is slower then,
+//! and cannot spill.
 
 use std::sync::Arc;
 

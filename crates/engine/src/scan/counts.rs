@@ -1,6 +1,8 @@
 //! `Counts`: what a scan has skipped, found in the cache and downloaded, for `EXPLAIN ANALYZE` and the server's metrics.
 
-use datafusion::physical_plan::metrics::{Count, ExecutionPlanMetricsSet, MetricBuilder, MetricValue};
+use datafusion::physical_plan::metrics::{
+    Count, ExecutionPlanMetricsSet, MetricBuilder, MetricCategory, MetricValue,
+};
 
 use crate::ipc::ServerLink;
 use crate::table::TableSource;
@@ -17,6 +19,10 @@ pub(crate) enum Outcome {
 #[derive(Debug)]
 pub(super) struct Counts {
     pub(super) files_opened: Count,
+    pub(super) bytes_scanned: Count,
+    pub(super) skipped_by_bloom_filters: Count,
+    /// The rows that conditions have dropped.
+    pub(super) dropped_rows: Count,
     pub(super) damaged_filters: Count,
     skipped_by_bounds: Count,
     skipped_by_ngrams: Count,
@@ -32,6 +38,11 @@ impl Counts {
         MetricBuilder::new(metrics).build(MetricValue::Count { name: "bytes_downloaded".into(), count });
         let counts = Counts {
             files_opened: counter("files_opened"),
+            bytes_scanned: MetricBuilder::new(metrics)
+                .with_category(MetricCategory::Bytes)
+                .global_counter("bytes_scanned"),
+            skipped_by_bloom_filters: counter("rows_skipped_by_bloom_filters"),
+            dropped_rows: counter("pushdown_rows_pruned"),
             damaged_filters: counter("ngram_filters_damaged"),
             skipped_by_bounds: counter("rows_skipped_by_bounds"),
             skipped_by_ngrams: counter("rows_skipped_by_ngrams"),

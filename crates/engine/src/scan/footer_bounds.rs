@@ -7,14 +7,21 @@ use datafusion::arrow::array::{ArrayRef, UInt64Array};
 use datafusion::arrow::datatypes::{DataType, Field};
 use datafusion::parquet::arrow::arrow_reader::statistics::StatisticsConverter;
 use datafusion::parquet::arrow::{ProjectionMask, parquet_to_arrow_schema_by_columns};
-use datafusion::parquet::file::metadata::ParquetMetaData;
+use datafusion::parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
 use engine_rows::is_string;
 
 use crate::table::{Bounds, BoundsFilter, Leaf};
 
 /// Returns which row groups may have a match.
 pub(super) fn matching_groups(filter: &BoundsFilter, footer: &ParquetMetaData) -> Vec<bool> {
-    let groups = footer.row_groups();
+    matching(filter, footer, footer.row_groups())
+}
+
+pub(super) fn may_match_group(filter: &BoundsFilter, footer: &ParquetMetaData, group: usize) -> bool {
+    matching(filter, footer, std::slice::from_ref(footer.row_group(group))) != [false]
+}
+
+fn matching(filter: &BoundsFilter, footer: &ParquetMetaData, groups: &[RowGroupMetaData]) -> Vec<bool> {
     let rows: UInt64Array = groups.iter().map(|group| group.num_rows().cast_unsigned()).collect();
     filter.may_match(Arc::new(rows), &|leaf| {
         let field = Field::new("", leaf.data_type.clone(), true);

@@ -1,7 +1,7 @@
 //! `ScanExec`: executes a table scan that `DataFusion` has planned.
 //!
 //! `DataFusion`'s own operator opens one file after the other, and awaits each footer, Bloom filter and row group in
-//! turn. This one uses the same Parquet reader, but for one *unit* at a time: a row group, or a few small ones.
+//! turn. This one reads a *unit* at a time, which is a row group or a few small ones, and keeps Parquet's dictionaries.
 //!
 //! | module | job |
 //! |---|---|
@@ -10,17 +10,23 @@
 //! | `footer_bounds` | rules out row groups and pages by their bounds |
 //! | `search`, `json_text` | turn a predicate into a search in n-gram filters |
 //! | `cache_keys` | identifies the partial aggregates of a unit |
-//! | `reader` | reads footers and units |
+//! | `state` | what the units of a scan share |
+//! | `units` | opens a unit, and chooses its reader |
+//! | `leaf_plan`, `vector_file`, `vector_reader` | filter and read a unit as vectors |
 //! | `counts` | the metrics |
 
 mod cache_keys;
 mod counts;
 mod footer_bounds;
 mod json_text;
+mod leaf_plan;
 mod queue;
-mod reader;
 mod search;
 mod selection;
+mod state;
+mod units;
+mod vector_file;
+mod vector_reader;
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -30,24 +36,25 @@ use datafusion::common::{Statistics, internal_datafusion_err};
 use datafusion::datasource::listing::PartitionedFile;
 use datafusion::datasource::physical_plan::{FileGroup, FileScanConfig};
 use datafusion::datasource::source::DataSourceExec;
-use datafusion::error::Result;
+use datafusion::error::{DataFusionError, Result};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_plan::coop::cooperative;
 use datafusion::physical_plan::limit::LimitStream;
-use datafusion::physical_plan::metrics::{BaselineMetrics, MetricsSet};
+use datafusion::physical_plan::metrics::{BaselineMetrics, Count, MetricBuilder, MetricsSet};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{
     DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties, StatisticsArgs,
 };
-use futures_util::TryStreamExt;
+use futures_util::{StreamExt, TryStreamExt};
 
 use crate::memory::ReadAheadMemory;
 pub(crate) use crate::scan::cache_keys::{CacheKeys, PlanDigest};
 use crate::scan::queue::UnitQueue;
 pub(crate) use crate::scan::queue::Units;
-use crate::scan::reader::Scan;
-pub(crate) use crate::scan::reader::{Batches, OpenUnit};
+pub(crate) use crate::scan::state::Demand;
+use crate::scan::state::Scan;
+pub(crate) use crate::scan::units::{OpenUnit, Vectors};
 use crate::table::TableSource;
 
 pub(crate) struct ScanExec {
@@ -55,21 +62,21 @@ pub(crate) struct ScanExec {
     original: DataSourceExec,
     config: FileScanConfig,
     pub(crate) table: Arc<TableSource>,
-    may_end_early: bool,
-    scan: OnceLock<Arc<Scan>>,
+    demand: Demand,
+    scan: OnceLock<Result<Arc<Scan>, Arc<DataFusionError>>>,
     /// The queue of all partitions, unless each must read its own files.
     shared: OnceLock<Arc<UnitQueue>>,
 }
 
 impl ScanExec {
     /// Returns `None` if `original` does not scan a table of the server.
-    pub(crate) fn new(original: &DataSourceExec, may_end_early: bool) -> Option<ScanExec> {
+    pub(crate) fn new(original: &DataSourceExec, demand: Demand) -> Option<ScanExec> {
         let config = original.data_source().downcast_ref::<FileScanConfig>()?;
         Some(ScanExec {
             original: original.clone(),
             config: config.clone(),
             table: TableSource::of(config)?,
-            may_end_early,
+            demand,
             scan: OnceLock::new(),
             shared: OnceLock::new(),
         })
@@ -80,9 +87,6 @@ impl ScanExec {
     pub(crate) fn cache_keys(&self, mut digest: PlanDigest) -> Option<CacheKeys> {
         let source = self.config.file_source();
         let schema = source.table_schema().table_schema();
-        if !self.table.uses_cache || self.config.limit.is_some() {
-            return None;
-        }
         digest.add(&self.table.semantics);
         digest.add(schema);
         for expr in source.projection()?.expr_iter() {
@@ -91,15 +95,28 @@ impl ScanExec {
         CacheKeys::new(digest, source.filter().as_ref(), schema)
     }
 
-    /// Returns some of the units, each with its key. The streams of all calls have all units together.
-    pub(crate) fn units_with_keys(&self, keys: &Arc<CacheKeys>, context: &Arc<TaskContext>) -> Result<Units> {
-        self.shared_units(self.scan(Some(keys), context), 0)
+    /// Returns some of the units, each with its key if there are `keys`. The streams of all calls have all units together.
+    pub(crate) fn any_units(
+        &self,
+        keys: Option<&Arc<CacheKeys>>,
+        context: &Arc<TaskContext>,
+    ) -> Result<Units> {
+        self.shared_units(self.scan(keys, context)?, 0)
     }
 
-    fn scan(&self, keys: Option<&Arc<CacheKeys>>, context: &Arc<TaskContext>) -> Arc<Scan> {
-        let table = Arc::clone(&self.table);
-        let new = || Scan::new(&self.config, table, self.may_end_early, keys.cloned(), Arc::clone(context));
-        Arc::clone(self.scan.get_or_init(|| Arc::new(new())))
+    /// Returns the metric for a consumer of units.
+    pub(crate) fn output_rows(&self) -> Count {
+        MetricBuilder::new(self.config.file_source().metrics()).output_rows(0)
+    }
+
+    fn scan(&self, keys: Option<&Arc<CacheKeys>>, context: &Arc<TaskContext>) -> Result<Arc<Scan>> {
+        let new = || {
+            Scan::new(&self.config, Arc::clone(&self.table), self.demand, keys.cloned(), Arc::clone(context))
+        };
+        self.scan
+            .get_or_init(|| new().map(Arc::new).map_err(Arc::new))
+            .clone()
+            .map_err(DataFusionError::Shared)
     }
 
     fn shared_units(&self, scan: Arc<Scan>, spare_threads: usize) -> Result<Units> {
@@ -126,7 +143,7 @@ impl ScanExec {
     }
 
     fn units(&self, partition: usize, context: &Arc<TaskContext>) -> Result<Units> {
-        let scan = self.scan(None, context);
+        let scan = self.scan(None, context)?;
         let is_ordered = self.config.preserves_file_order() || self.config.output_partitioning.is_some();
         // The partitions of an ordered scan are consumed one after the other. Without a filter, the consumer is the
         // bottleneck, and batches that were read ahead would only wait.
@@ -187,12 +204,14 @@ impl ExecutionPlan for ScanExec {
 
     /// A recursive query executes its plan again.
     fn reset_state(self: Arc<Self>) -> Result<Arc<dyn ExecutionPlan>> {
-        let reset = ScanExec::new(&self.original, self.may_end_early);
+        let reset = ScanExec::new(&self.original, self.demand);
         Ok(Arc::new(reset.ok_or_else(|| internal_datafusion_err!("a scan has lost its table"))?))
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let batches = self.units(partition, &context)?.map_ok(OpenUnit::into_batches).try_flatten();
+        let schema = self.schema();
+        let batches = batches.map(move |batch| batch?.flatten(&schema));
         let batches = Box::pin(cooperative(RecordBatchStreamAdapter::new(self.schema(), batches)));
         let metrics = BaselineMetrics::new(self.config.file_source().metrics(), partition);
         Ok(Box::pin(LimitStream::new(batches, 0, self.config.limit, metrics)))

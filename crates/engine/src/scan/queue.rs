@@ -18,8 +18,9 @@ use ngram_filter::Search;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::memory::ReadAheadMemory;
-use crate::scan::reader::{OpenUnit, Scan, Unit};
 use crate::scan::selection::units_of;
+use crate::scan::state::Scan;
+use crate::scan::units::{OpenUnit, Unit};
 
 /// The most files whose footers and filters are read at once, and the most units that are read ahead from a bucket.
 const FILES_AHEAD_MAX: usize = 64;
@@ -153,7 +154,7 @@ impl Scheduler {
         while !self.waiting.is_empty() {
             let job = self.started.pop_front().or_else(|| {
                 Some(match self.selected.pop_front()? {
-                    Ok(unit) => Arc::clone(&self.scan).open(unit).boxed(),
+                    Ok(unit) => unit.open(Arc::clone(&self.scan)).boxed(),
                     Err(error) => ready(Err(error)).boxed(),
                 })
             });
@@ -173,7 +174,7 @@ impl Scheduler {
         }
         let is_remote = self.scan.table.store.downloaded_bytes.value() > 0;
         let useful = if is_remote { UNITS_AHEAD_MAX } else { self.spare_threads };
-        if self.scan.may_end_early { useful.min(self.finished_units) } else { useful }
+        if self.scan.may_end_early() { useful.min(self.finished_units) } else { useful }
     }
 
     fn start_units(&mut self) {
@@ -183,7 +184,7 @@ impl Scheduler {
             && let Some(Ok(unit)) = self.selected.pop_front()
         {
             let scan = Arc::clone(&self.scan);
-            let task = SpawnedTask::spawn(async move { scan.open(unit).await?.read_ahead().await });
+            let task = SpawnedTask::spawn(async move { unit.open(scan).await?.read_ahead().await });
             let job = async move {
                 let _held = memory;
                 task.await.unwrap_or_else(|error| Err(DataFusionError::ExecutionJoin(Box::new(error))))
@@ -196,7 +197,7 @@ impl Scheduler {
         let first = if self.scan.search == Search::Unknown { 1 } else { FILES_PER_FILE };
         let slow_start = first + FILES_PER_FILE * self.finished_files;
         let files_max =
-            if self.scan.may_end_early { slow_start.min(FILES_AHEAD_MAX) } else { FILES_AHEAD_MAX };
+            if self.scan.may_end_early() { slow_start.min(FILES_AHEAD_MAX) } else { FILES_AHEAD_MAX };
         let files_max = if self.memory.is_spare() { files_max } else { 1 };
         while self.examined.len() < files_max
             && let Some(next) = self.files.front()

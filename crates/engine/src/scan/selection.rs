@@ -4,7 +4,6 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use datafusion::datasource::listing::{FileRange, PartitionedFile};
-use datafusion::datasource::physical_plan::parquet::{ParquetAccessPlan, RowGroupAccess};
 use datafusion::error::Result;
 use datafusion::parquet::arrow::arrow_reader::RowSelection;
 use datafusion::parquet::file::metadata::{PageIndexPolicy, ParquetMetaData};
@@ -15,17 +14,13 @@ use query_wire::AggregatesKey;
 
 use crate::scan::counts::Outcome;
 use crate::scan::footer_bounds::{matching_groups, matching_pages};
-use crate::scan::reader::{Scan, Unit};
-use crate::table::Footer;
+use crate::scan::state::Scan;
+use crate::scan::units::Unit;
+use crate::scan::vector_file::VectorFile;
+use crate::scan::vector_reader::GroupRows;
 
 /// Small row groups share a unit up to this many rows, because opening a unit costs about as much as scanning ten thousand.
 const UNIT_ROWS: usize = 128 << 10;
-
-/// The rows of a row group that may match.
-struct Selected {
-    group: usize,
-    rows: RowSelection,
-}
 
 /// Returns the units of a file, in the order of their rows.
 pub(super) async fn units_of(scan: &Scan, mut file: PartitionedFile) -> Result<Vec<Unit>> {
@@ -69,13 +64,13 @@ pub(super) async fn units_of(scan: &Scan, mut file: PartitionedFile) -> Result<V
 }
 
 /// A file that is split among partitions by byte ranges gives each the row groups that begin in its range.
-fn groups_in_range(footer: &ParquetMetaData, bytes: Option<&FileRange>) -> Vec<Selected> {
+fn groups_in_range(footer: &ParquetMetaData, bytes: Option<&FileRange>) -> Vec<GroupRows> {
     let mut selected = Vec::new();
     for (group, metadata) in footer.row_groups().iter().enumerate() {
         let start = metadata.columns().first().map_or(0, |column| column.byte_range().0.cast_signed());
         let rows = usize::try_from(metadata.num_rows()).unwrap_or(0);
         if rows > 0 && bytes.is_none_or(|bytes| bytes.contains(start)) {
-            selected.push(Selected {
+            selected.push(GroupRows {
                 group,
                 rows: RowSelection::from_consecutive_ranges(std::iter::once(0..rows), rows),
             });
@@ -87,11 +82,11 @@ fn groups_in_range(footer: &ParquetMetaData, bytes: Option<&FileRange>) -> Vec<S
 /// Keeps only the rows that `matching` returns for each row group. `None` keeps all.
 fn narrow(
     scan: &Scan,
-    selected: &mut Vec<Selected>,
+    selected: &mut Vec<GroupRows>,
     outcome: Outcome,
     matching: impl Fn(usize) -> Option<Vec<Range<usize>>>,
 ) {
-    selected.retain_mut(|Selected { group, rows }| {
+    selected.retain_mut(|GroupRows { group, rows }| {
         let Some(ranges) = matching(*group) else { return true };
         let before = rows.row_count();
         let all = before + rows.skipped_row_count();
@@ -145,13 +140,22 @@ fn divide(
     scan: &Scan,
     file: &PartitionedFile,
     footer: &Arc<ParquetMetaData>,
-    selected: &[Selected],
+    selected: &[GroupRows],
 ) -> Vec<Unit> {
     if selected.is_empty() {
         return Vec::new();
     }
 
     let keys = scan.cache_keys.as_ref().map(|keys| keys.for_file(footer));
+    let vectors = scan.vectors.as_ref().and_then(|(plan, cache)| {
+        Some(Arc::new(VectorFile {
+            name: file.object_meta.location.clone(),
+            footer: Arc::clone(footer),
+            columns: plan.columns_in(footer)?,
+            plan: Arc::clone(plan),
+            cache: Arc::clone(cache),
+        }))
+    });
     let memory = scan.memory_by_group(footer);
     // The units do not depend on the selection, so that their keys stay the same while a time range moves.
     let mut unit_of_group = Vec::new();
@@ -170,22 +174,15 @@ fn divide(
     let mut units = Vec::new();
     for groups in selected.chunk_by(|one, next| unit_of_group.get(one.group) == unit_of_group.get(next.group))
     {
-        let mut access = ParquetAccessPlan::new_none(footer.num_row_groups());
-        for Selected { group, rows } in groups {
-            let is_whole = rows.skipped_row_count() == 0;
-            access.set(
-                *group,
-                if is_whole { RowGroupAccess::Scan } else { RowGroupAccess::Selection(rows.clone()) },
-            );
-        }
-
-        let indexes = access.row_group_indexes();
+        let indexes: Vec<_> = groups.iter().map(|selected| selected.group).collect();
         let name = file.object_meta.location.to_string();
         units.push(Unit {
-            rows: groups.iter().map(|selected| selected.rows.row_count()).sum(),
             memory_bytes: indexes.iter().filter_map(|group| memory.get(*group)).copied().max().unwrap_or(0),
             key: keys.as_ref().map(|keys| AggregatesKey { file: name, digest: keys.digest(&indexes) }),
-            file: file.clone().with_extension(access).with_extension(Footer(Arc::clone(footer))),
+            file: file.clone(),
+            footer: Arc::clone(footer),
+            vectors: vectors.clone(),
+            groups: groups.to_vec(),
         });
     }
     units

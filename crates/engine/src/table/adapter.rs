@@ -1,8 +1,8 @@
 //! Adapts a scan's expressions to each file, and keeps its conditions on lists from being ignored.
 //!
 //! `DataFusion` moves a condition on a list into the scan if it has a null check or an `array_has` anywhere. It tests that
-//! again for each file, and silently drops the condition if the test then fails. The check can be gone by then: it may be
-//! inside a cached expression, or have become a constant because the file lacks its column.
+//! again for each file, and silently drops the condition if the test then fails. The check can be gone by then: it may
+//! have become a constant because the file lacks its column.
 
 use std::sync::Arc;
 
@@ -29,13 +29,13 @@ impl PhysicalExprAdapterFactory for FileAdapterFactory {
 }
 
 #[derive(Debug)]
-pub(crate) struct FileAdapter {
+struct FileAdapter {
     default: DefaultPhysicalExprAdapter,
     file: SchemaRef,
 }
 
 impl FileAdapter {
-    pub(crate) fn new(table: SchemaRef, file: SchemaRef) -> FileAdapter {
+    fn new(table: SchemaRef, file: SchemaRef) -> FileAdapter {
         FileAdapter { default: DefaultPhysicalExprAdapter::new(table, Arc::clone(&file)), file }
     }
 }

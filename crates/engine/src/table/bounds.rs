@@ -11,8 +11,9 @@ use datafusion::arrow::datatypes::{DataType, Field, Schema, TimestampMicrosecond
 use datafusion::common::pruning::PruningStatistics;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{self, ScalarValue};
+use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::PhysicalExpr;
-use datafusion::physical_expr::expressions::{Column, InListExpr, Literal};
+use datafusion::physical_expr::expressions::{BinaryExpr, Column, InListExpr, Literal, is_null};
 use datafusion::physical_optimizer::pruning::{MAX_IN_LIST_SIZE, PruningPredicate, PruningPredicateBuilder};
 use engine_rows::is_string;
 
@@ -67,10 +68,24 @@ impl BoundsFilter {
         Some(BoundsFilter { predicate, operands })
     }
 
-    /// Returns whether a condition has an operand by which `DataFusion` does not prune.
-    pub(crate) fn has_hidden_operand(condition: &Expr, schema: &Schema) -> bool {
-        let is_hidden = |node: &Expr| !node.is::<Column>() && Operand::of(node, schema).is_some();
-        condition.exists(|node| Ok(is_hidden(node))).unwrap_or(false)
+    /// Returns the filter for the rows in which a comparison of a time with a constant is not true.
+    pub(crate) fn of_failure(condition: &Expr, schema: &Schema) -> Option<BoundsFilter> {
+        let comparison = condition.downcast_ref::<BinaryExpr>()?;
+        let is_range =
+            matches!(comparison.op(), Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq);
+        let is_ordered = matches!(
+            Leaf::of(comparison.left(), schema)?.data_type,
+            DataType::Date32 | DataType::Timestamp(..)
+        );
+        if !is_range || !is_ordered || comparison.right().downcast_ref::<Literal>()?.value().is_null() {
+            return None;
+        }
+        let [value, constant] = [comparison.left(), comparison.right()].map(Arc::clone);
+        let is_false = Arc::new(BinaryExpr::new(Arc::clone(&value), comparison.op().negate()?, constant));
+        BoundsFilter::new(
+            &(Arc::new(BinaryExpr::new(is_false, Operator::Or, is_null(value).ok()?)) as Expr),
+            schema,
+        )
     }
 
     /// Returns the leaf on which the condition depends, if there is only one.

@@ -43,8 +43,8 @@ fn statistics(rows: u64, schema: &Schema) -> Statistics {
         .with_num_rows(usize::try_from(rows).map_or(Precision::Absent, Precision::Exact))
 }
 
-/// Describes a file with its min/max statistics. They are marked exact, because `DataFusion` prunes only by exact
-/// bounds. That is safe, because it never computes a result from per-file statistics.
+/// Describes a file with its min/max statistics. Except for `_record`, they are exact: the sealer takes them from the
+/// values that it writes, and a file never loses a row.
 pub(super) fn file_with_statistics(file: DataFile, schema: &Schema, field_ids: &[u32]) -> PartitionedFile {
     let mut stats = statistics(file.rows, schema);
     for ((column, field), id) in stats.column_statistics.iter_mut().zip(schema.fields()).zip(field_ids) {

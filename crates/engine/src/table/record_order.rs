@@ -19,7 +19,7 @@ use datafusion::physical_expr::{LexOrdering, PhysicalSortExpr, expressions};
 use crate::table::{SMALL_LIMIT_MAX, ServerTable};
 
 /// The column with the record id, which is unique within a stream.
-pub(super) const RECORD_COLUMN: &str = "_record";
+pub(crate) const RECORD_COLUMN: &str = "_record";
 pub(super) const RECORD_FIELD_ID: u32 = 1;
 
 /// The optimizer rule that makes a scan declare its order if a sort or a window needs it.

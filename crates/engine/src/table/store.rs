@@ -14,7 +14,7 @@ use object_store::path::Path;
 use object_store::{
     Attributes, CopyOptions, Error, Extensions, GetOptions, GetRange, GetResult, GetResultPayload,
     ListResult, MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt, PutMultipartOptions, PutOptions,
-    PutPayload, PutResult, Result, coalesce_ranges,
+    PutPayload, PutResult, Result, coalesce_ranges, collect_bytes,
 };
 use query_wire::{EngineRequest, PAYLOAD_BYTES_MAX, READ_RANGES_MAX};
 
@@ -51,6 +51,19 @@ impl ServerStore {
             usize::try_from(PAYLOAD_BYTES_MAX as u64 / range_bytes).unwrap_or(0).clamp(1, READ_RANGES_MAX);
         let requests = ranges.chunks(fitting).map(|ranges| self.request(name.to_string(), ranges.to_vec()));
         Ok(try_join_all(requests).await?.concat())
+    }
+
+    /// Like `get_ranges`, but bypasses the cache of ranges, because decoded pages have their own.
+    pub(crate) async fn read_pages(&self, name: &Path, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
+        let read = |range: Range<u64>| async move {
+            let end = range.end;
+            let part = |start: u64| {
+                self.request(name.to_string(), vec![start..end.min(start + PAYLOAD_BYTES_MAX as u64)])
+            };
+            let parts = stream::iter(range.step_by(PAYLOAD_BYTES_MAX)).map(part).buffered(READS_IN_FLIGHT);
+            collect_bytes(parts, None).await
+        };
+        coalesce_ranges(ranges, read, COALESCE_GAP_BYTES_MAX).await
     }
 
     fn read_range(&self, name: &Path, range: Range<u64>) -> BoxStream<'static, Result<Bytes>> {

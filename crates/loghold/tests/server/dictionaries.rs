@@ -1,4 +1,4 @@
-//! Functions that run once for each distinct string, and the aggregation of few groups.
+//! Functions that run once for each entry of a dictionary, and aggregates of their results.
 
 use std::collections::BTreeMap;
 
@@ -83,19 +83,65 @@ fn results_are_right_over_files_with_and_without_dictionaries() {
     assert_eq!(server.rows(volatile), json!([{"n": 12}]));
 
     let plan = server.rows("EXPLAIN SELECT upper(kind), count(*) FROM t GROUP BY 1").to_string();
-    assert_contains(&plan, "cached(upper(kind");
-    // An engine with one thread has no partial aggregates.
-    assert_eq!(plan.contains(", few_groups"), plan.contains("mode=Partial"), "{plan}");
+    assert_contains(&plan, "GroupExec: gby=[upper(kind");
 }
 
 #[test]
-fn no_row_is_lost_or_repeated_when_the_values_become_too_many() {
+fn no_row_is_lost_or_repeated_when_tables_grow_and_are_merged() {
     let server = TestServer::start("");
-    // Each of two threads fills a table that has paid, and then one that has not.
     let keys = "SELECT (CASE WHEN i >= 280000 THEN i ELSE 0 END)::TEXT AS k FROM range(340000) t(i)";
     let groups = format!("SELECT k, count(*) AS n, min(length(k)) AS digits FROM ({keys}) GROUP BY 1");
     let totals = server.rows(&format!(
         "SELECT count(*) AS groups, sum(n)::BIGINT AS rows, max(n) AS largest, sum(digits)::BIGINT AS digits FROM ({groups})"
     ));
     assert_eq!(totals, json!([{"groups": 60_001, "rows": 340_000, "largest": 280_000, "digits": 360_001}]));
+}
+
+#[test]
+fn a_search_for_several_words_finds_each_within_one_string() {
+    let server = TestServer::start("--seal-after 1s");
+    let filler = "x".repeat(9000);
+    let lines = [
+        "an ERROR",
+        "err",
+        "or",
+        "",
+        "Ta\u{17f}\u{212a}",
+        &filler,
+        "tas",
+        &filler,
+        "TASK",
+        "Ünknown Error",
+        &filler,
+        "t@sk",
+    ];
+    server.seal("t", lines.iter().map(|line| json!({"line": line})).collect::<Value>().to_string());
+
+    for (condition, records) in [
+        ("line ILIKE '%error%' OR line ILIKE '%task%'", json!([1, 5, 9, 10])),
+        ("line ILIKE '%error%' OR line LIKE '%TASK%'", json!([1, 9, 10])),
+        ("line ILIKE '%error%' OR line ILIKE '%err%' OR line ILIKE '%ünk%'", json!([1, 2, 10])),
+        ("line ILIKE '%T`SK%'", json!([])),
+    ] {
+        let rows = server.rows(&format!("SELECT _record FROM t WHERE {condition} ORDER BY 1"));
+        assert_eq!(pluck(&rows, "_record"), records, "{condition}");
+    }
+}
+
+#[test]
+fn the_least_and_greatest_values_come_from_bounds_that_have_no_erased_row() {
+    let server = TestServer::start("--seal-after 1s");
+    server.seal("t", r#"[{"n": 1}, {"n": 5}, {}, {"n": 3}, {"n": 9}]"#);
+    let sql = "SELECT min(n) AS least, max(n) AS greatest FROM t";
+    assert_eq!(server.rows(sql), json!([{"least": 1, "greatest": 9}]));
+    assert!(!server.rows(&format!("EXPLAIN {sql}"))[1].to_string().contains("DataSourceExec"));
+
+    server.erase("t", 1);
+    server.erase("t", 5);
+    assert_eq!(server.rows(sql), json!([{"least": 3, "greatest": 5}]));
+    let records = "SELECT min(_record) AS least, max(_record) AS greatest FROM t";
+    assert_eq!(server.rows(records), json!([{"least": 2, "greatest": 4}]));
+
+    server.append("t", r#"{"n": -2}"#);
+    assert_eq!(server.rows(sql), json!([{"least": -2, "greatest": 5}]));
 }

@@ -28,6 +28,7 @@ mod load_columns;
 mod load_options;
 mod mistakes;
 mod multiline;
+mod oracle;
 mod parquet_input;
 mod parsing;
 mod postgres;

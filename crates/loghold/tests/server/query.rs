@@ -126,9 +126,9 @@ fn an_id_lookup_and_the_newest_rows_read_little_of_a_table() {
     };
     let lookup = format!("SELECT _record FROM t WHERE trace_id = '{}'", ids[7]);
     assert_eq!(server.rows(&lookup), json!([{"_record": 8}]));
-    assert_contains(scan(&lookup), "row_groups_pruned_bloom_filter=2 total → 1 matched");
+    assert_contains(scan(&lookup), "rows_skipped_by_bloom_filters=20.00 K");
     let cached = format!("SELECT count(*) FROM t WHERE trace_id IN ('{}', '{}')", ids[7], ids[8]);
-    assert_contains(scan(&cached), "row_groups_pruned_bloom_filter=2 total → 1 matched");
+    assert_contains(scan(&cached), "rows_skipped_by_bloom_filters=20.00 K");
     let newest = "SELECT trace_id FROM t ORDER BY _record DESC LIMIT 3";
     assert_eq!(pluck(&server.rows(newest), "trace_id"), json!([ids[39_999], ids[39_998], ids[39_997]]));
     assert_contains(scan(newest), "output_rows=3,");

@@ -30,8 +30,8 @@ pub(crate) use crate::files::writer::is_wide;
 use crate::files::{ngrams, pages};
 
 /// Files with these `created_by` values contain no NaN, so their min/max statistics cover all values.
-pub(crate) const CREATED_WITHOUT_NAN: [&str; 4] =
-    ["loghold sealer 3", "loghold sealer 4", CREATED_BY, SHAPED_CREATED_BY];
+pub(crate) const CREATED_WITHOUT_NAN: [&str; 5] =
+    ["loghold sealer 3", "loghold sealer 4", CREATED_BY, "loghold sealer 6", SHAPED_CREATED_BY];
 /// A portion ends with the row that brings it to this many rows.
 pub(crate) const PORTION_ROWS: usize = 8 << 10;
 /// A portion also ends with the row that brings its strings and binary values to this size. Other values are small.

@@ -2,7 +2,8 @@
 //! memory.
 //!
 //! Each column writer has a dictionary and a compressor, which need at least 100 KiB even for few values. So the rows
-//! of a row group are buffered until it is complete, and only one column writer exists at a time.
+//! of a row group are buffered until it is complete, and only one column writer exists at a time. If they do not
+//! fit, they are compressed, because each row group costs a query about as much as some thousand rows.
 
 use std::io;
 use std::sync::Arc;
@@ -15,13 +16,20 @@ use parquet::errors::ParquetError;
 use parquet::file::metadata::{KeyValue, ParquetMetaData};
 use parquet::file::properties::WriterPropertiesPtr;
 use parquet::file::writer::SerializedFileWriter;
+use zstd::bulk::Compressor;
 
 use crate::files::joining::join_batches;
 use crate::files::packed::PackedRows;
 use crate::files::properties::{SHAPED_GROUP_ROWS, TEXT_PAGE_ROWS, properties_of_shape};
 
-/// A row group ends with the rows that bring it to this size.
+/// A row group ends with the rows that bring its buffer to this size.
 const GROUP_BYTES: usize = 24 << 20;
+
+/// A batch has *long rows* if their average size exceeds this. They count as uncompressed, because readers size their
+/// batches by a group's average row.
+pub(super) const LONG_ROW_BYTES: usize = 4 << 10;
+
+const BUFFER_ZSTD_LEVEL: i32 = 1;
 
 /// The maximum size of the sample from which a column's encoding is chosen.
 const SAMPLE_BYTES: usize = 1 << 20;
@@ -37,6 +45,8 @@ pub(super) struct WideWriter {
     leaves: Vec<(FieldRef, Option<WriterPropertiesPtr>)>,
     /// The rows of the current row group.
     buffered: Vec<PackedRows>,
+    /// How many of them have been considered for compression.
+    compressed: usize,
     /// The number of rows in `buffered`.
     rows: usize,
     /// The estimated memory of `buffered`.
@@ -54,6 +64,7 @@ impl WideWriter {
             leaves: leaves.map(|leaf| (leaf, is_short.then(|| Arc::clone(&properties)))).collect(),
             file: SerializedFileWriter::new(Vec::new(), root, properties)?,
             buffered: Vec::new(),
+            compressed: 0,
             rows: 0,
             bytes: 0,
         })
@@ -68,13 +79,33 @@ impl WideWriter {
         self.rows += rows.rows;
         self.bytes += rows.bytes;
         self.buffered.push(rows);
+        if self.bytes >= GROUP_BYTES && self.rows < SHAPED_GROUP_ROWS {
+            self.compress()?;
+        }
         if self.bytes >= GROUP_BYTES { self.end_group() } else { Ok(()) }
+    }
+
+    /// Compresses as few rows as it takes to get below the limit.
+    fn compress(&mut self) -> Result<(), ParquetError> {
+        let mut compressor = Compressor::new(BUFFER_ZSTD_LEVEL)?;
+        while self.bytes >= GROUP_BYTES
+            && let Some(packed) = self.buffered.get_mut(self.compressed)
+        {
+            self.compressed += 1;
+            if packed.bytes <= LONG_ROW_BYTES * packed.rows {
+                self.bytes -= packed.bytes;
+                packed.compress(&mut compressor)?;
+                self.bytes += packed.bytes;
+            }
+        }
+        Ok(())
     }
 
     /// Encodes the buffered rows as a row group, unless there are none.
     pub(super) fn end_group(&mut self) -> Result<(), ParquetError> {
         let buffered = std::mem::take(&mut self.buffered);
         self.bytes = 0;
+        self.compressed = 0;
         if std::mem::take(&mut self.rows) == 0 {
             return Ok(());
         }

@@ -12,7 +12,7 @@ use parquet::errors::ParquetError;
 use parquet::file::metadata::{KeyValue, ParquetMetaData};
 
 use crate::files::properties::{properties, properties_of_shape};
-use crate::files::wide::{COLUMN_CHUNK_BYTES, WideWriter, count_leaves};
+use crate::files::wide::{COLUMN_CHUNK_BYTES, LONG_ROW_BYTES, WideWriter, count_leaves};
 
 /// With more leaf columns than this, twins included, buffering the rows needs less memory than a writer for each
 /// column.
@@ -21,10 +21,7 @@ const NARROW_COLUMNS_MAX: usize = 64;
 /// The memory of a column writer, besides its values.
 const COLUMN_WRITER_BYTES: usize = 128 << 10;
 
-/// A batch has *long rows* if their average size exceeds `LONG_ROW_BYTES`. With an inferred schema, a row group ends
-/// after `LONG_ROWS_BYTES_MAX` of these, however well they compress, because readers size their batches by a group's
-/// average row.
-const LONG_ROW_BYTES: usize = 4 << 10;
+/// With an inferred schema, a row group ends after this much of long rows, however well they compress.
 const LONG_ROWS_BYTES_MAX: usize = 24 << 20;
 
 /// A Parquet writer, whose strategy depends on the number of columns.

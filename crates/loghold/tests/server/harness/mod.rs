@@ -85,10 +85,20 @@ impl TestServer {
 
     /// Kills the server if it runs, starts it with these options, and waits until it listens.
     pub(crate) fn restart(&mut self, options: &str) {
+        self.restart_with(options, None);
+    }
+
+    /// Like `restart`, but queries use the reader and the aggregates of `DataFusion`.
+    pub(crate) fn restart_as_oracle(&mut self, options: &str) {
+        self.restart_with(options, Some((query_wire::ORACLE_VARIABLE, "1")));
+    }
+
+    fn restart_with(&mut self, options: &str, variable: Option<(&str, &str)>) {
         self.kill();
         let log = File::options().create(true).append(true).open(self.path("serve.log")).unwrap();
         let mut command = self.program(&format!("serve data -o json {FREE_PORTS} {options}"));
-        // Engines have the lowest CPU priority, so on a busy machine a short query can exceed the default timeout.
+        command.envs(variable);
+        // Engines have a low CPU priority, so on a busy machine a short query can exceed the default timeout.
         if !options.contains("query-time") {
             command.args(["--query-time", "10m"]);
         }

@@ -1,15 +1,17 @@
 //! Tests with many kinds of columns, and with rows that arrive in different batches.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use arrow_array::builder::{Float64Builder, ListBuilder, StringBuilder};
 use arrow_array::{
     ArrayRef, BinaryArray, BooleanArray, Date32Array, Decimal128Array, Float64Array, StringArray, UInt64Array,
 };
+use arrow_schema::Field;
 use arrow_select::concat::concat_batches;
 use chunk_store::FileKind;
 use host::sim::{Random, SimDisk};
-use parquet::arrow::ArrowWriter;
+use parquet::arrow::{ArrowWriter, PARQUET_FIELD_ID_META_KEY};
 use parquet::file::metadata::{PageIndexPolicy, ParquetMetaDataReader};
 
 use super::*;
@@ -191,6 +193,28 @@ fn a_wide_file_is_read_in_small_batches() {
         batches.map(|batch| (batch.num_rows(), batch.get_array_memory_size())).unzip();
     assert_eq!(lengths.iter().sum::<usize>(), PORTION_ROWS);
     assert!(sizes.iter().all(|bytes| *bytes < 2 * PORTION_BYTES), "{sizes:?}");
+}
+
+#[test]
+fn a_wide_row_group_has_more_rows_than_its_buffer_could_hold_uncompressed() {
+    const ROWS: u32 = 20_000;
+    let kinds = rows(ROWS);
+    let lines = StringArray::from_iter_values((0..ROWS).map(|row| format!("{row:2000}")));
+    let nulls: ArrayRef = Arc::new(Float64Array::new_null(ROWS as usize));
+    let columns = [kinds.columns(), &[Arc::new(lines) as ArrayRef], &vec![nulls; 60]].concat();
+    let field = |(id, column): (usize, &ArrayRef)| {
+        let metadata = HashMap::from([(PARQUET_FIELD_ID_META_KEY.to_owned(), id.to_string())]);
+        Field::new(format!("column {id}"), column.data_type().clone(), true).with_metadata(metadata)
+    };
+    let schema = Arc::new(Schema::new((1..).zip(&columns).map(field).collect::<Vec<_>>()));
+    let rows = RecordBatch::try_new(schema, columns).unwrap();
+
+    let mut encoder = Encoder::of_shape("wide", rows.schema());
+    encoder.add(&rows).unwrap();
+    let file = encoder.finish().unwrap().0;
+    assert_eq!(ParquetMetaDataReader::new().parse_and_finish(&file).unwrap().num_row_groups(), 1);
+    let batches: Vec<RecordBatch> = reader("wide", file).unwrap().map(Result::unwrap).collect();
+    assert!(concat_batches(&rows.schema(), &batches).unwrap().columns() == rows.columns());
 }
 
 #[test]

@@ -1,10 +1,8 @@
-//! `Scan`: one execution of a table scan, which opens footers and units of work with `DataFusion`'s Parquet reader.
+//! `Scan`: one execution of a table scan, and what all of its units share.
 
-use std::collections::VecDeque;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 
-use bytes::Bytes;
-use datafusion::arrow::array::RecordBatch;
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::datasource::listing::PartitionedFile;
@@ -17,25 +15,38 @@ use datafusion::parquet::file::metadata::{PageIndexPolicy, ParquetMetaData, RowG
 use datafusion::physical_expr::expressions::DynamicFilterPhysicalExpr;
 use datafusion::physical_expr::projection::ProjectionExprs;
 use datafusion::physical_expr::{PhysicalExpr, conjunction_opt, split_conjunction};
-use futures_util::stream::{self, BoxStream};
-use futures_util::{StreamExt, TryStreamExt};
+use datafusion::physical_expr_common::physical_expr::{snapshot_generation, snapshot_physical_expr};
+use engine_rows::PageCache;
 use ngram_filter::Search;
-use query_wire::{AggregatesKey, EngineRequest};
 
-use crate::error::external_error;
+use crate::ipc::locked;
 use crate::scan::cache_keys::CacheKeys;
-use crate::scan::counts::{Counts, Outcome};
+use crate::scan::counts::Counts;
+use crate::scan::leaf_plan::{Condition, LeafPlan};
 use crate::scan::search::search_for;
 use crate::table::{BoundsFilter, Leaf, TableSource};
 
 type Expr = Arc<dyn PhysicalExpr>;
-pub(crate) type Batches = BoxStream<'static, Result<RecordBatch>>;
 
 /// How many bytes are prefetched from the end of a Parquet file to get its footer.
 const FOOTER_PREFETCH_BYTES: usize = 64 << 10;
 
 /// What the reader of a column takes besides its data.
 const COLUMN_READER_BYTES: usize = 128 << 10;
+
+/// A scan that may end early begins with few rows, and with more in each step.
+const FIRST_STEP_ROWS: usize = 2048;
+const STEP_GROWTH: usize = 8;
+
+/// Which rows of a scan its query needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Demand {
+    All,
+    /// The query may end before the scan, as with a `LIMIT`.
+    Some,
+    /// A top-k sort takes them in any order, and descends. So it probably needs the last ones.
+    Last,
+}
 
 pub(super) struct Scan {
     pub(super) table: Arc<TableSource>,
@@ -47,45 +58,40 @@ pub(super) struct Scan {
     pub(super) page_bounds: Vec<BoundsFilter>,
     pub(super) search: Search,
     pub(super) cache_keys: Option<Arc<CacheKeys>>,
-    /// Whether the query may end before the scan, as with a `LIMIT`.
-    pub(super) may_end_early: bool,
-    /// For a top-k sort, `DataFusion` reads the most promising row groups of a file first, and then prunes the others.
+    /// `None` if only `DataFusion`'s reader is used.
+    pub(super) vectors: Option<(Arc<LeafPlan>, Arc<PageCache>)>,
+    demand: Demand,
+    /// For a top-k sort, the most promising row groups of a file come first, and its dynamic filter then prunes the others.
     pub(super) reads_whole_files: bool,
+    pub(super) reads_backwards: bool,
+    pub(super) batch_rows: usize,
+    step_rows: AtomicUsize,
+    dynamic: Option<Expr>,
+    last_dynamic: Mutex<Arc<DynamicFilter>>,
     pub(super) counts: Counts,
     pub(super) context: Arc<TaskContext>,
-    config: FileScanConfig,
-    source: Arc<dyn FileSource>,
+    pub(super) config: FileScanConfig,
+    pub(super) source: Arc<dyn FileSource>,
     filtered: Vec<Leaf>,
     projected: Vec<Leaf>,
 }
 
-/// Some row groups of one file.
-pub(super) struct Unit {
-    /// Its extensions have the footer, and select the rows.
-    pub(super) file: PartitionedFile,
-    pub(super) rows: usize,
-    /// An estimate of what its reader takes.
-    pub(super) memory_bytes: usize,
-    pub(super) key: Option<AggregatesKey>,
-}
-
-/// A unit that is ready for its consumer, who takes either its rows or its aggregates.
-pub(crate) struct OpenUnit {
-    scan: Arc<Scan>,
-    rows: usize,
-    batches: Batches,
-    pub(crate) key: Option<AggregatesKey>,
-    aggregates: Option<Bytes>,
+/// The dynamic filters at one moment.
+#[derive(Default)]
+pub(super) struct DynamicFilter {
+    generation: u64,
+    pub(super) conditions: Vec<Condition>,
+    pub(super) bounds: Option<BoundsFilter>,
 }
 
 impl Scan {
     pub(super) fn new(
         config: &FileScanConfig,
         table: Arc<TableSource>,
-        may_end_early: bool,
+        demand: Demand,
         cache_keys: Option<Arc<CacheKeys>>,
         context: Arc<TaskContext>,
-    ) -> Scan {
+    ) -> Result<Scan> {
         let batch_rows = config.batch_size.unwrap_or_else(|| context.session_config().batch_size());
         let source = config.file_source().with_batch_size(batch_rows);
         let schema = Arc::clone(source.table_schema().table_schema());
@@ -93,35 +99,70 @@ impl Scan {
         let predicate = source.filter();
         let conjuncts = predicate.iter().flat_map(split_conjunction).cloned();
         let (dynamic, mut fixed): (Vec<_>, Vec<_>) = conjuncts.partition(is_dynamic);
+        let outputs: Vec<_> = source.projection().into_iter().flat_map(ProjectionExprs::expr_iter).collect();
+        let vectors = match context.session_config().get_extension() {
+            Some(cache) => Some((Arc::new(LeafPlan::new(&fixed, &dynamic, &outputs, &schema)?), cache)),
+            None => None,
+        };
+
         for conjunct in table.condition.iter().flat_map(split_conjunction) {
             if !fixed.contains(conjunct) {
                 fixed.push(Arc::clone(conjunct));
             }
         }
-
-        let projection = source.projection().into_iter().flat_map(ProjectionExprs::expr_iter);
-        let is_hidden = |conjunct: &&Expr| BoundsFilter::has_hidden_operand(conjunct, &schema);
-        let page_bounds =
-            fixed.iter().filter(is_hidden).filter_map(|it| BoundsFilter::new(it, &schema)).collect();
+        let page_bounds = fixed.iter().filter_map(|it| BoundsFilter::new(it, &schema)).collect();
         let fixed = conjunction_opt(fixed);
 
-        Scan {
+        Ok(Scan {
             bounds: fixed.as_ref().and_then(|fixed| BoundsFilter::new(fixed, &schema)),
             page_bounds,
             search: fixed.as_ref().map_or(Search::Unknown, |fixed| search_for(fixed, &schema)),
             cache_keys,
-            may_end_early,
-            reads_whole_files: may_end_early && !dynamic.is_empty(),
+            demand,
+            reads_whole_files: demand != Demand::All && !dynamic.is_empty(),
+            reads_backwards: demand == Demand::Last,
+            step_rows: AtomicUsize::new(FIRST_STEP_ROWS),
+            dynamic: conjunction_opt(dynamic),
+            last_dynamic: Mutex::default(),
             counts: Counts::register(source.metrics(), &table),
             filtered: predicate.iter().flat_map(|expr| Leaf::all_in(expr, &schema)).collect(),
-            projected: projection.flat_map(|expr| Leaf::all_in(&expr, &schema)).collect(),
+            projected: outputs.iter().flat_map(|expr| Leaf::all_in(expr, &schema)).collect(),
             config: config.clone(),
+            batch_rows,
+            vectors,
             table,
             schema,
             predicate,
             context,
             source,
+        })
+    }
+
+    pub(super) fn may_end_early(&self) -> bool {
+        self.demand != Demand::All
+    }
+
+    /// Returns how many rows to filter next, unless it is a whole row group.
+    pub(super) fn next_step(&self) -> Option<usize> {
+        let grow = |rows: usize| rows.checked_mul(STEP_GROWTH).filter(|_| self.may_end_early());
+        self.step_rows.fetch_update(Ordering::Relaxed, Ordering::Relaxed, grow).ok()
+    }
+
+    /// Returns the current state of the dynamic filters.
+    pub(super) fn dynamic_filter(&self, plan: &LeafPlan) -> Result<Arc<DynamicFilter>> {
+        let mut last = locked(&self.last_dynamic);
+        if let Some(filter) = &self.dynamic
+            && let generation = snapshot_generation(filter)
+            && generation != last.generation
+        {
+            let snapshot = snapshot_physical_expr(Arc::clone(filter))?;
+            *last = Arc::new(DynamicFilter {
+                generation,
+                conditions: plan.dynamic_conditions(&snapshot, &self.schema)?,
+                bounds: BoundsFilter::new(&snapshot, &self.schema),
+            });
         }
+        Ok(Arc::clone(&last))
     }
 
     /// Returns a file's footer. The cache keeps the page index with it, which takes longer to decode than a lookup.
@@ -155,64 +196,11 @@ impl Scan {
                 columns.push((index, is_filtered && is_projected));
             }
         }
-        let batch_rows = self.context.session_config().batch_size();
+        let batch_rows = self.batch_rows;
         let of_group = |group: &RowGroupMetaData| {
             columns.iter().map(|(index, is_kept)| column_memory(group, *index, *is_kept, batch_rows)).sum()
         };
         footer.row_groups().iter().map(of_group).collect()
-    }
-
-    /// Looks for a unit's aggregates in the server's cache. Its rows are read only when they are polled.
-    pub(super) async fn open(self: Arc<Scan>, unit: Unit) -> Result<OpenUnit> {
-        let Unit { file, rows, key, .. } = unit;
-        let mut aggregates = None;
-        if let Some(key) = &key {
-            let cached = self.table.store.link.request(EngineRequest::Aggregates(key.clone())).await;
-            aggregates = Some(cached.map_err(external_error)?).filter(|bytes| !bytes.is_empty());
-        }
-        let batches = stream::once(Arc::clone(&self).read(file)).try_flatten().boxed();
-        Ok(OpenUnit { scan: self, rows, batches, key, aggregates })
-    }
-
-    async fn read(self: Arc<Scan>, file: PartitionedFile) -> Result<Batches> {
-        let opener = self.source.create_morselizer(Arc::clone(&self.table.store) as _, &self.config, 0)?;
-        let mut planners = VecDeque::from([opener.plan_file(file)?]);
-        let mut streams = Vec::new();
-        while let Some(planner) = planners.pop_front() {
-            let Some(mut plan) = planner.plan()? else { continue };
-            for morsel in plan.take_morsels() {
-                streams.push(morsel.into_stream());
-            }
-            planners.extend(plan.take_ready_planners());
-            if let Some(pending) = plan.take_pending_planner() {
-                planners.push_back(pending.await?);
-            }
-        }
-        Ok(stream::iter(streams).flatten().boxed())
-    }
-}
-
-impl OpenUnit {
-    /// Reads up to the first batch, unless the aggregates are cached. The reader fetches and filters a whole row group
-    /// before it returns a row of it, so this does all the waiting, and for a selective filter all the work.
-    pub(super) async fn read_ahead(mut self) -> Result<OpenUnit> {
-        if self.aggregates.is_none() {
-            self.batches = match self.batches.try_next().await? {
-                Some(first) => stream::iter([Ok(first)]).chain(self.batches).boxed(),
-                None => stream::empty().boxed(),
-            };
-        }
-        Ok(self)
-    }
-
-    /// Returns the encoded partial aggregates, if the cache had them.
-    pub(crate) fn take_aggregates(&mut self) -> Option<Bytes> {
-        self.aggregates.take().inspect(|_| self.scan.counts.add(Outcome::Cached, self.rows))
-    }
-
-    pub(crate) fn into_batches(self) -> Batches {
-        self.scan.counts.add(Outcome::Scanned, self.rows);
-        self.batches
     }
 }
 

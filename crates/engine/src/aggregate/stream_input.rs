@@ -12,8 +12,8 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::streaming::{PartitionStream, StreamingTableExec};
 use futures_util::{StreamExt, stream};
 
+use crate::aggregate::output::Batches;
 use crate::ipc::locked;
-use crate::scan::Batches;
 
 /// Returns a plan with one partition, which can be executed once.
 pub(super) fn plan_of_stream(schema: SchemaRef, batches: Batches) -> Result<Arc<dyn ExecutionPlan>> {
