@@ -10,7 +10,7 @@ from query_workload import Workload
 # The log covers the 36 hours before 2019-02-24.
 END, SECONDS = 1_550_966_400, 36 * 3600
 STATUS_SHARES = {200: 0.92, 304: 0.033, 302: 0.02, 404: 0.012, 301: 0.007, 499: 0.005, 500: 0.003}
-AGENTS = 8000
+BROWSERS = 8000
 
 
 def clients(dice: Random, rows: int) -> Array:
@@ -25,9 +25,9 @@ def site_paths(dice: Random, count: int) -> polars.Series:
 
 
 def user_agents(dice: Random, client: Array) -> polars.Series:
-    platforms, versions = words(dice, AGENTS, 3, 6, "; "), text(dice.integers(50, 72, AGENTS))
-    agents = "Mozilla/5.0 (" + platforms + ") AppleWebKit/537.36 (KHTML, like Gecko) Chrome/" + versions + ".0 Safari/537.36"
-    return agents.gather(((AGENTS + 1.0) ** (hashed(client, 1) % 10**6 / 1e6) - 1).astype(numpy.int64))
+    platforms, versions = words(dice, BROWSERS, 3, 6, "; "), text(dice.integers(50, 72, BROWSERS))
+    browsers = "Mozilla/5.0 (" + platforms + ") AppleWebKit/537.36 (KHTML, like Gecko) Chrome/" + versions + ".0 Safari/537.36"
+    return browsers.gather(((BROWSERS + 1.0) ** (hashed(client, 1) % 10**6 / 1e6) - 1).astype(numpy.int64))
 
 
 def generate(rows: int) -> polars.DataFrame:

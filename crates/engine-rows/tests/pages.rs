@@ -1,4 +1,5 @@
 //! Fuzzes the page decoder. `LOGHOLD_FUZZ_SECONDS` makes it go on for that long.
+#![cfg(test)]
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -138,6 +139,7 @@ fn check_column(random: &mut Random) -> usize {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "it runs for a real time")]
 fn a_page_gives_its_values_and_a_damaged_one_gives_valid_values_or_an_error() {
     let number = |name, default| std::env::var(name).map_or(default, |number| number.parse().unwrap());
     let seed = number("LOGHOLD_SEED", 1);

@@ -14,7 +14,7 @@ use datafusion::execution::memory_pool::{
     GreedyMemoryPool, MemoryConsumer, MemoryLimit, MemoryPool, MemoryReservation,
 };
 use engine_rows::PageCache;
-use query_wire::MemoryMode;
+use query_wire::{MemoryMode, page_cache_bytes};
 
 use crate::ipc::locked;
 
@@ -26,7 +26,7 @@ const MEMORY_PER_THREAD: usize = 128 << 20;
 const UNTRACKED_BYTES: usize = 32 << 20;
 const UNTRACKED_BYTES_PER_THREAD: usize = 16 << 20;
 
-/// An engine with less memory has none to spare for reading ahead, or for decoded pages.
+/// An engine with less memory has none to spare for reading ahead.
 const READ_AHEAD_FROM_BYTES: usize = 128 << 20;
 
 /// The cache of pages shrinks by this many times what operators hold, because they may double before they report it.
@@ -72,7 +72,11 @@ impl MemoryBudget {
             mode,
             threads,
             cache_bytes,
-            page_bytes: if is_low { 0 } else { memory.saturating_sub(READ_AHEAD_FROM_BYTES) * 2 / 5 },
+            page_bytes: if is_low {
+                0
+            } else {
+                usize::try_from(page_cache_bytes(memory as u64)).unwrap_or(0)
+            },
             read_ahead_bytes,
             batch_rows,
             merge_fan_in,

@@ -44,6 +44,11 @@ pub struct Protections {
 /// For tests: with this environment variable, `DataFusion`'s reader and aggregates replace those of the engine.
 pub const ORACLE_VARIABLE: &str = "LOGHOLD_TEST_DATAFUSION_OPERATORS";
 
+/// Returns how much of an engine's memory its cache of decoded pages may take. A small engine has none to spare.
+pub fn page_cache_bytes(memory: u64) -> u64 {
+    memory.saturating_sub(128 << 20) / 5 * 2
+}
+
 /// The maximum payload size of a result frame or of one file read.
 pub const PAYLOAD_BYTES_MAX: usize = 512 << 10;
 

@@ -34,7 +34,7 @@ const CRATES: &[Crate] = &[
     Crate { name: "otlp", uses: &["intake"], uses_in_tests: &[] },
     Crate { name: "query-wire", uses: &[], uses_in_tests: &[] },
     Crate { name: "postgres-wire", uses: &["query-wire"], uses_in_tests: &[] },
-    Crate { name: "engine-rows", uses: &["query-wire"], uses_in_tests: &[] },
+    Crate { name: "engine-rows", uses: &["query-wire"], uses_in_tests: &["host"] },
     Crate {
         name: "engine",
         uses: &["engine-rows", "host", "ngram-filter", "query-wire"],

@@ -1,7 +1,5 @@
 //! `count(DISTINCT x)` with one table of the pairs of a group and a value. Its state is `DataFusion`'s: a list of values.
 
-#![expect(clippy::indexing_slicing, reason = "groups are within their count")]
-
 use std::sync::Arc;
 
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray, Int64Array, ListArray, UInt64Array};
@@ -45,6 +43,7 @@ impl DistinctCounts {
         }))
     }
 
+    #[expect(clippy::indexing_slicing, reason = "groups are within their count")]
     fn add(&mut self, values: &ArrayRef, groups: Vec<u64>, count: usize) -> Result<()> {
         self.counts.resize(count, 0);
         let mut pair: [ArrayRef; 2] = [Arc::new(UInt64Array::from(groups)), Arc::clone(values)];
@@ -71,6 +70,7 @@ fn index(group: u64) -> usize {
 }
 
 impl GroupsAccumulator for DistinctCounts {
+    #[expect(clippy::indexing_slicing, reason = "groups are within their count")]
     fn update_batch(
         &mut self,
         values: &[ArrayRef],
@@ -81,6 +81,7 @@ impl GroupsAccumulator for DistinctCounts {
         self.add(&values[0], groups.iter().map(|group| *group as u64).collect(), count)
     }
 
+    #[expect(clippy::indexing_slicing, reason = "groups are within their count")]
     fn merge_batch(&mut self, states: &[ArrayRef], groups: &[usize], count: usize) -> Result<()> {
         let lists = states[0].as_list::<i32>();
         let mut repeated = Vec::new();
@@ -97,6 +98,7 @@ impl GroupsAccumulator for DistinctCounts {
         Ok(Arc::new(Int64Array::from(std::mem::take(&mut self.counts))))
     }
 
+    #[expect(clippy::indexing_slicing, reason = "groups are within their count")]
     fn state(&mut self, _: EmitTo) -> Result<Vec<ArrayRef>> {
         let pairs = std::mem::replace(&mut self.pairs, Keys::new(&self.schema)?).finish()?;
         let lengths = std::mem::take(&mut self.counts).into_iter().map(|count| index(count.cast_unsigned()));

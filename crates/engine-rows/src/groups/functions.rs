@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, Decimal128Array, Int64Array};
 use datafusion::arrow::datatypes::{DataType, Schema};
+use datafusion::common::ScalarValue;
 use datafusion::error::Result;
 use datafusion::functions_aggregate::count::count_udaf;
 use datafusion::functions_aggregate::sum::sum_udaf;
@@ -194,7 +195,7 @@ impl Function {
         match self.state {
             State::Grouped(mut accumulator) => accumulator.state(EmitTo::All),
             State::Ungrouped(mut accumulator) => {
-                accumulator.state()?.iter().map(|state| state.to_array()).collect()
+                accumulator.state()?.iter().map(ScalarValue::to_array).collect()
             }
         }
     }

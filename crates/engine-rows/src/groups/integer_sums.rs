@@ -1,7 +1,5 @@
 //! Sums of 64-bit integers in 128 bits, which cannot overflow. Their states are those of `DataFusion`'s sum of decimals.
 
-#![expect(clippy::indexing_slicing, reason = "groups are within their count, and ids within their entries")]
-
 use std::sync::Arc;
 
 use datafusion::arrow::array::{
@@ -27,6 +25,10 @@ impl IntegerSums {
         IntegerSums { data_type, sums: Vec::new(), has_value: Vec::new() }
     }
 
+    #[expect(
+        clippy::indexing_slicing,
+        reason = "groups are within their count, and ids within their entries"
+    )]
     fn add<T: ArrowPrimitiveType<Native: Into<i128>>>(
         &mut self,
         values: &PrimitiveArray<T>,
@@ -47,6 +49,10 @@ impl IntegerSums {
 }
 
 impl GroupsAccumulator for IntegerSums {
+    #[expect(
+        clippy::indexing_slicing,
+        reason = "groups are within their count, and ids within their entries"
+    )]
     fn update_batch(
         &mut self,
         values: &[ArrayRef],
@@ -58,6 +64,10 @@ impl GroupsAccumulator for IntegerSums {
         Ok(())
     }
 
+    #[expect(
+        clippy::indexing_slicing,
+        reason = "groups are within their count, and ids within their entries"
+    )]
     fn merge_batch(&mut self, states: &[ArrayRef], groups: &[usize], count: usize) -> Result<()> {
         self.add(states[0].as_primitive::<Decimal128Type>(), groups, count);
         Ok(())
@@ -92,6 +102,10 @@ pub(super) struct VectorSums {
 
 impl VectorSums {
     /// Returns `None` if all values are NULL.
+    #[expect(
+        clippy::indexing_slicing,
+        reason = "groups are within their count, and ids within their entries"
+    )]
     pub(super) fn sum(&mut self, values: &Vector) -> Result<Option<i128>> {
         let (entries, ids) = match values {
             Vector::Encoded { entries, ids } if entries.len() <= ids.len() => {

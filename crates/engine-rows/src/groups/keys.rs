@@ -3,8 +3,6 @@
 //! Each key becomes a word: its bits, or the number of its string. If all keys have dictionaries, only the first row of
 //! each combination of ids is looked up.
 
-#![expect(clippy::indexing_slicing, reason = "ids are within their entries, and all keys have the same rows")]
-
 use std::sync::Arc;
 
 use datafusion::arrow::array::{Array, ArrayData, ArrayRef, AsArray, BooleanArray, make_array};
@@ -53,6 +51,10 @@ struct NumbersById {
 
 impl NumbersById {
     /// Returns the number of each id. `look_up` gets the first row of each id that is new, and returns their numbers.
+    #[expect(
+        clippy::indexing_slicing,
+        reason = "ids are within their entries, and all keys have the same rows"
+    )]
     fn get(
         &mut self,
         dictionaries: &[&ArrayRef],
@@ -64,11 +66,11 @@ impl NumbersById {
         if !is_known {
             self.dictionaries = dictionaries.iter().copied().cloned().collect();
             self.numbers.clear();
-            self.numbers.resize(dictionaries.iter().map(|entries| entries.len()).product(), UNKNOWN);
+            self.numbers.resize(dictionaries.iter().map(Array::len).product(), UNKNOWN);
         }
 
         let mut numbers: Vec<u32> = ids.iter().map(|id| self.numbers[*id as usize]).collect();
-        if numbers.iter().fold(false, |found, number| found | (*number == UNKNOWN)) {
+        if numbers.contains(&UNKNOWN) {
             let first_rows = self.mark_new(ids);
             let new_ids: Vec<u32> = first_rows.iter().map(|row| ids[*row as usize]).collect();
             for (id, number) in new_ids.into_iter().zip(look_up(first_rows)?) {
@@ -80,6 +82,10 @@ impl NumbersById {
     }
 
     /// Returns the first row of each id that has no number.
+    #[expect(
+        clippy::indexing_slicing,
+        reason = "ids are within their entries, and all keys have the same rows"
+    )]
     fn mark_new(&mut self, ids: &[u32]) -> Vec<u32> {
         let mut first_rows = vec![0; ids.len()];
         let mut count = 0_usize;
@@ -142,6 +148,10 @@ impl Keys {
     }
 
     /// Returns the keys by their numbers.
+    #[expect(
+        clippy::indexing_slicing,
+        reason = "ids are within their entries, and all keys have the same rows"
+    )]
     pub(super) fn finish(self) -> Result<Vec<Vector>> {
         match self.table {
             Table::String(mut strings) => Ok(vec![Vector::Flat(strings.finish())]),
@@ -193,6 +203,10 @@ fn combined_ids(keys: &[Vector], related_rows: usize) -> Option<(Vec<&ArrayRef>,
 }
 
 impl Table {
+    #[expect(
+        clippy::indexing_slicing,
+        reason = "ids are within their entries, and all keys have the same rows"
+    )]
     fn intern(&mut self, keys: &[Vector]) -> Result<Vec<u32>> {
         let mut numbers = Vec::new();
         match self {
@@ -230,12 +244,16 @@ impl KeyColumn {
     }
 
     /// Returns a word for each row, and sets `null_bit` in `nulls` for those that are NULL.
+    #[expect(
+        clippy::indexing_slicing,
+        reason = "ids are within their entries, and all keys have the same rows"
+    )]
     fn words(&mut self, key: &Vector, null_bit: u8, nulls: &mut Vec<u8>) -> Result<ScalarBuffer<u64>> {
         let mut numbers = Vec::new();
         match (self, key) {
             (KeyColumn::Bits(_), _) => return Ok(bits_of(&key.flatten()?, null_bit, nulls)),
             (KeyColumn::Strings(strings, _), Vector::Flat(values)) => {
-                strings.intern(values, None, &mut numbers)?
+                strings.intern(values, None, &mut numbers)?;
             }
             (KeyColumn::Strings(strings, by_id), Vector::Encoded { entries, ids }) => {
                 numbers = by_id.get(&[entries], ids, |rows| {
@@ -249,6 +267,10 @@ impl KeyColumn {
     }
 
     #[expect(clippy::cast_possible_truncation, reason = "these words were made of 32 bits")]
+    #[expect(
+        clippy::indexing_slicing,
+        reason = "ids are within their entries, and all keys have the same rows"
+    )]
     fn finish(self, words: Vec<u64>, nulls: Option<NullBuffer>) -> Result<Vector> {
         let rows = words.len();
         let narrow = |words: &[u64]| words.iter().map(|word| *word as u32).collect::<Vec<u32>>();
@@ -270,6 +292,7 @@ impl KeyColumn {
     }
 }
 
+#[expect(clippy::indexing_slicing, reason = "ids are within their entries, and all keys have the same rows")]
 fn bits_of(values: &ArrayRef, null_bit: u8, nulls: &mut Vec<u8>) -> ScalarBuffer<u64> {
     let data = normalize_floats(values).to_data();
     let words: ScalarBuffer<u64> = match data.data_type().primitive_width() {

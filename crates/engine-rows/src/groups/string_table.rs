@@ -1,7 +1,5 @@
 //! `StringTable`: numbers strings or binary values in the order of their first appearance. NULL is a value.
 
-#![expect(clippy::indexing_slicing, reason = "slots are masked, and hold only the numbers of stored values")]
-
 use std::hash::{BuildHasher, Hasher};
 use std::hint::black_box;
 use std::sync::Arc;
@@ -65,7 +63,6 @@ impl<T: ByteArrayType<Offset = i32>> Table<T> {
     }
 
     #[inline]
-    #[expect(clippy::cast_possible_truncation, reason = "it takes a part of a hash")]
     fn hash(&self, value: &[u8]) -> u32 {
         let mut hasher = self.hasher.build_hasher();
         hasher.write(value);
@@ -83,12 +80,20 @@ impl<T: ByteArrayType<Offset = i32>> Table<T> {
     }
 
     #[inline]
+    #[expect(
+        clippy::indexing_slicing,
+        reason = "slots are masked, and hold only the numbers of stored values"
+    )]
     fn stored(&self, number: u32) -> &[u8] {
         let offsets = &self.values.offsets_slice()[number as usize..];
         &self.values.values_slice()[offsets[0].cast_unsigned() as usize..offsets[1].cast_unsigned() as usize]
     }
 
     #[inline]
+    #[expect(
+        clippy::indexing_slicing,
+        reason = "slots are masked, and hold only the numbers of stored values"
+    )]
     fn find_or_insert(&mut self, hash: u32, value: &T::Native) -> u32 {
         let mask = self.slots.len().wrapping_sub(1);
         let mut index = self.first_slot(hash);
@@ -116,6 +121,10 @@ impl<T: ByteArrayType<Offset = i32>> Table<T> {
     }
 
     #[cold]
+    #[expect(
+        clippy::indexing_slicing,
+        reason = "slots are masked, and hold only the numbers of stored values"
+    )]
     fn grow(&mut self) {
         let size = self.slots.len() * 4;
         let old = std::mem::replace(&mut self.slots, vec![VACANT; size]);
@@ -129,6 +138,10 @@ impl<T: ByteArrayType<Offset = i32>> Table<T> {
     }
 
     /// Loads the first slots, and then the values that they point to.
+    #[expect(
+        clippy::indexing_slicing,
+        reason = "slots are masked, and hold only the numbers of stored values"
+    )]
     fn prefetch(&self, hashes: &[u32]) {
         let mut numbers = [0; PREFETCHED_KEYS];
         for (number, hash) in numbers.iter_mut().zip(hashes) {
@@ -140,6 +153,10 @@ impl<T: ByteArrayType<Offset = i32>> Table<T> {
         black_box(numbers.into_iter().filter_map(first_byte).fold(0, |all, byte| all ^ byte));
     }
 
+    #[expect(
+        clippy::indexing_slicing,
+        reason = "slots are masked, and hold only the numbers of stored values"
+    )]
     fn intern_rows(&mut self, values: &GenericByteArray<T>, rows: &[usize], numbers: &mut Vec<u32>) {
         if 2 * self.values.len() > self.slots.len() {
             self.grow();
@@ -162,6 +179,10 @@ impl<T: ByteArrayType<Offset = i32>> Table<T> {
 }
 
 impl<T: ByteArrayType<Offset = i32>> StringTable for Table<T> {
+    #[expect(
+        clippy::indexing_slicing,
+        reason = "slots are masked, and hold only the numbers of stored values"
+    )]
     fn intern(&mut self, values: &dyn Array, rows: Option<&[u32]>, numbers: &mut Vec<u32>) -> Result<()> {
         let values = values.as_bytes::<T>();
         if self.values.values_slice().len() + values.value_data().len() > i32::MAX as usize {

@@ -1,8 +1,6 @@
 //! `WordTable`: numbers keys of up to four words in the order of their first appearance. A slot holds its key, so a lookup
 //! misses the cache at most once.
 
-#![expect(clippy::indexing_slicing, reason = "slots are masked, and all columns have the same rows")]
-
 use std::hash::{BuildHasher, RandomState};
 use std::hint::black_box;
 
@@ -82,6 +80,7 @@ impl<const N: usize> Table<N> {
     }
 
     #[inline]
+    #[expect(clippy::indexing_slicing, reason = "slots are masked, and all columns have the same rows")]
     fn find_or_insert(&mut self, mut index: usize, words: [u64; N], nulls: u32) -> u32 {
         let mask = self.slots.len().wrapping_sub(1);
         loop {
@@ -99,6 +98,7 @@ impl<const N: usize> Table<N> {
     }
 
     #[cold]
+    #[expect(clippy::indexing_slicing, reason = "slots are masked, and all columns have the same rows")]
     fn grow(&mut self) {
         let size = self.slots.len() * if self.slots.len() < SMALL_SLOTS { 4 } else { 2 };
         let old = std::mem::replace(&mut self.slots, vec![Self::VACANT; size]);
@@ -113,6 +113,7 @@ impl<const N: usize> Table<N> {
 }
 
 impl<const N: usize> WordTable for Table<N> {
+    #[expect(clippy::indexing_slicing, reason = "slots are masked, and all columns have the same rows")]
     fn intern(&mut self, words: &Words<'_>, numbers: &mut Vec<u32>) {
         let rows = words.columns[0].len();
         let columns: [&[u64]; N] = std::array::from_fn(|column| &words.columns[column][..rows]);
@@ -153,6 +154,7 @@ impl<const N: usize> WordTable for Table<N> {
     }
 
     #[expect(clippy::cast_possible_truncation, reason = "a slot has at most four bits of NULLs")]
+    #[expect(clippy::indexing_slicing, reason = "slots are masked, and all columns have the same rows")]
     fn into_words(self: Box<Self>) -> (Vec<Vec<u64>>, Vec<u8>) {
         // The vacant slots go to a spare row, which saves a branch that no processor could predict.
         let spare = self.len as usize;
@@ -165,7 +167,9 @@ impl<const N: usize> WordTable for Table<N> {
                 nulls[row] = slot.nulls as u8;
             }
         }
-        columns.iter_mut().for_each(|column| column.truncate(spare));
+        for column in &mut columns {
+            column.truncate(spare);
+        }
         nulls.truncate(spare);
         (columns.into(), nulls)
     }

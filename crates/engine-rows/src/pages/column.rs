@@ -164,7 +164,7 @@ fn converted(values: ArrayRef, data_type: &DataType) -> Result<ArrayRef> {
 fn append_ids<W: Word>(page: &[W], first_row: usize, rows: &Rows, ids: &mut Vec<u32>) {
     match rows {
         Rows::Range(rows) => {
-            ids.extend(page[rows.start - first_row..rows.end - first_row].iter().map(|id| (*id).into()))
+            ids.extend(page[rows.start - first_row..rows.end - first_row].iter().map(|id| (*id).into()));
         }
         Rows::List(rows) => ids.extend(rows.iter().map(|row| page[*row as usize - first_row].into())),
     }

@@ -14,6 +14,7 @@ use datafusion::parquet::column::reader::ColumnReaderImpl;
 use datafusion::parquet::data_type::Int64Type;
 use datafusion::parquet::errors::ParquetError;
 use datafusion::parquet::file::metadata::ColumnChunkMetaData;
+use datafusion::parquet::file::statistics::Statistics;
 use datafusion::parquet::schema::types::ColumnDescPtr;
 
 use crate::pages::hybrid::{self, Word};
@@ -96,7 +97,7 @@ pub struct PageDecoder {
 impl PageDecoder {
     /// Returns `None` if the chunk needs another reader.
     pub fn new(chunk: &ColumnChunkMetaData) -> Option<PageDecoder> {
-        let nulls = chunk.statistics().and_then(|statistics| statistics.null_count_opt());
+        let nulls = chunk.statistics().and_then(Statistics::null_count_opt);
         Some(PageDecoder {
             column: chunk.column_descr_ptr(),
             data_type: stored_type(chunk)?,

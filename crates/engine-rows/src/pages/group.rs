@@ -131,7 +131,7 @@ impl GroupReader {
             0 => self.selection = Selection::default(),
             count if count == entries.len() => {}
             _ => {
-                let passes: Vec<bool> = entries.iter().collect();
+                let by_id: Vec<bool> = entries.iter().collect();
                 let mut pending = self.selection.clone();
                 let mut passed = VecDeque::new();
                 let column = self.column(input)?;
@@ -140,9 +140,9 @@ impl GroupReader {
                     let (rows, rest) = rows.split_at_row(column.page_at(first)?.0);
                     pending.put_back(rest);
                     let kept = column.with_ids(first, |ids, first_row| match ids {
-                        Ids::U8(ids) => passing_ids(ids, first_row, &rows, &passes),
-                        Ids::U16(ids) => passing_ids(ids, first_row, &rows, &passes),
-                        Ids::U32(ids) => passing_ids(ids, first_row, &rows, &passes),
+                        Ids::U8(ids) => passing_ids(ids, first_row, &rows, &by_id),
+                        Ids::U16(ids) => passing_ids(ids, first_row, &rows, &by_id),
+                        Ids::U32(ids) => passing_ids(ids, first_row, &rows, &by_id),
                     })?;
                     passed.extend(Rows::from_list(kept.ok_or_else(|| corrupt("it has no ids"))?));
                 }
@@ -186,7 +186,7 @@ fn passing(rows: &Rows, passes: &BooleanBuffer) -> Option<Rows> {
     let mut kept = Vec::with_capacity(count);
     match rows {
         Rows::Range(rows) => {
-            kept.extend(passes.set_indices_u32().map(|index| index.wrapping_add(rows.start as u32)))
+            kept.extend(passes.set_indices_u32().map(|index| index.wrapping_add(rows.start as u32)));
         }
         Rows::List(rows) => kept.extend(passes.set_indices().filter_map(|index| rows.get(index))),
     }

@@ -13,9 +13,9 @@ use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 use datafusion::common::internal_datafusion_err;
 use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::error::Result;
-use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::{CaseExpr, Column};
 use datafusion::physical_expr::utils::collect_columns;
+use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use datafusion::physical_expr_common::physical_expr::is_volatile;
 
 use crate::vectors::substrings::with_substring_searches;
@@ -76,9 +76,10 @@ impl VectorExpr {
 
         let strategy = match inputs.len() {
             _ if expr.is::<Column>() => Strategy::Column,
-            1 if !is_volatile(expr) => Strategy::ByEntry(None),
-            2.. if !is_volatile(expr) => by_parts(expr, schema)?,
-            _ => Strategy::ByRow,
+            _ if is_volatile(expr) || may_exhaust_memory(expr, schema)? => Strategy::ByRow,
+            1 => Strategy::ByEntry(None),
+            2.. => by_parts(expr, schema)?,
+            0 => Strategy::ByRow,
         };
         let function = Function { body, schema: own_schema };
         Ok(VectorExpr { inputs, function, data_type: expr.data_type(schema)?, strategy })
@@ -148,6 +149,25 @@ fn inputs_of(expr: &Expr) -> Vec<usize> {
     inputs.sort_unstable();
     inputs.dedup();
     inputs
+}
+
+/// Returns whether a column may decide the size of a result, as in `repeat('x', n)` or `range(start, end, step)`. Running out
+/// of memory is no error that could be ignored, so such an expression sees only its own rows.
+fn may_exhaust_memory(expr: &Expr, schema: &Schema) -> Result<bool> {
+    expr.exists(|node| {
+        let Some(call) = node.downcast_ref::<ScalarFunctionExpr>() else { return Ok(false) };
+        let result = call.return_type();
+        if result.is_primitive() || *result == DataType::Boolean {
+            return Ok(false);
+        }
+        for argument in call.args().iter().filter(|argument| !inputs_of(argument).is_empty()) {
+            let given = argument.data_type(schema)?;
+            if given.is_integer() || (given.is_temporal() && result.is_nested()) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    })
 }
 
 fn by_parts(expr: &Expr, schema: &Schema) -> Result<Strategy> {

@@ -97,10 +97,11 @@ impl Searcher {
         let pattern = joined(|it| {
             format!("(?{}:{})", if it.ignores_case { "i" } else { "" }, regex::escape(it.substring))
         });
-        let lowered = needles.iter().all(|it| it.ignores_case && it.substring.is_ascii());
-        let lowered =
-            lowered.then(|| Regex::new(&joined(|it| regex::escape(&it.substring.to_ascii_lowercase()))));
-        Some(Searcher { pattern, exact: OnceLock::new(), lowered: lowered.transpose().ok()? })
+        let mut lowered = None;
+        if needles.iter().all(|it| it.ignores_case && it.substring.is_ascii()) {
+            lowered = Some(Regex::new(&joined(|it| regex::escape(&it.substring.to_ascii_lowercase()))).ok()?);
+        }
+        Some(Searcher { pattern, exact: OnceLock::new(), lowered })
     }
 
     fn exact(&self) -> Result<&Regex> {
@@ -124,7 +125,7 @@ impl Searcher {
             let block = &strings.value_data()[start..position(offsets[rows])];
             match &self.lowered {
                 Some(regex) if lower(block, &mut lowered) => {
-                    search_block(regex, &lowered, &offsets[..=rows], &mut found)
+                    search_block(regex, &lowered, &offsets[..=rows], &mut found);
                 }
                 _ => search_block(self.exact()?, block, &offsets[..=rows], &mut found),
             }

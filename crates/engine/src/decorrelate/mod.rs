@@ -118,20 +118,16 @@ fn rewrite_filter(filter: Filter) -> Result<LogicalPlan> {
 
     let rows = filtered(Arc::unwrap_or_clone(filter.input), others)?;
     let outputs = columns(rows.schema());
-    with_subquery_results(rows, dependent, outputs)
+    with_subquery_results(rows, &dependent, &outputs)
 }
 
 fn rewrite_projection(projection: Projection) -> Result<LogicalPlan> {
     let outputs = named_like(projection.expr.into_iter().map(Expr::unalias), &projection.schema);
-    with_subquery_results(Arc::unwrap_or_clone(projection.input), Vec::new(), outputs)
+    with_subquery_results(Arc::unwrap_or_clone(projection.input), &[], &outputs)
 }
 
 /// Filters and projects `rows` by expressions with subqueries. The rows of a sorted subquery keep their order.
-fn with_subquery_results(
-    rows: LogicalPlan,
-    conditions: Vec<Expr>,
-    outputs: Vec<Expr>,
-) -> Result<LogicalPlan> {
+fn with_subquery_results(rows: LogicalPlan, conditions: &[Expr], outputs: &[Expr]) -> Result<LogicalPlan> {
     let (rows, order) = match RowOrder::Known.of(&rows)? {
         Some(sorted) if sorted.is_explicit => (sorted.plan.clone(), sorted.sort_exprs()?),
         _ => (rows, Vec::new()),
@@ -139,7 +135,7 @@ fn with_subquery_results(
     let is_volatile_subquery =
         |part: &Expr| subquery_of(part).map_or(Ok(false), |it| is_volatile(&it.subquery));
     let mut has_volatile_subquery = false;
-    for expr in conditions.iter().chain(&outputs) {
+    for expr in conditions.iter().chain(outputs) {
         has_volatile_subquery |= expr.exists(is_volatile_subquery)?;
     }
 
@@ -148,8 +144,8 @@ fn with_subquery_results(
         let mut rewrite = |exprs: &[Expr]| -> Result<Vec<Expr>> {
             exprs.iter().map(|expr| Ok(outer.rewrite(expr.clone(), None)?.data)).collect()
         };
-        let conditions = rewrite(&conditions)?;
-        let outputs = rewrite(&outputs)?;
+        let conditions = rewrite(conditions)?;
+        let outputs = rewrite(outputs)?;
 
         let mut plan = filtered(outer.joined, conditions)?;
         if !order.is_empty() {

@@ -135,9 +135,9 @@ fn move_from_join(mut join: Join) -> Result<LogicalPlan> {
         if !needs_join(&part)? {
             return Ok(Transformed::no(part));
         }
-        let used: Vec<_> =
+        let columns: Vec<_> =
             outer_columns(&part)?.into_iter().chain(part.column_refs().into_iter().cloned()).collect();
-        let uses = |side: &DFSchema| used.iter().any(|column| side.has_column(column));
+        let uses = |side: &DFSchema| columns.iter().any(|column| side.has_column(column));
         match (uses(join.left.schema()), uses(join.right.schema())) {
             (_, false) => Ok(left.column_for(part)),
             (false, true) if !is_lateral => Ok(right.column_for(part)),

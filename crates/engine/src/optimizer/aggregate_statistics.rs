@@ -80,16 +80,16 @@ fn with_table_bounds(node: &Arc<dyn ExecutionPlan>) -> Result<Option<Arc<dyn Exe
                 .map(|file| end(file.statistics.as_ref()?.column_statistics.get(index)?).get_value())
                 .collect()
         };
-        let least = bounds(|it| &it.min_value)
+        let lowest = bounds(|it| &it.min_value)
             .into_iter()
             .flatten()
             .reduce(|one, other| if other < one { other } else { one });
-        let greatest = bounds(|it| &it.max_value)
+        let highest = bounds(|it| &it.max_value)
             .into_iter()
             .flatten()
             .reduce(|one, other| if other > one { other } else { one });
-        column.min_value = least.cloned().map_or(Precision::Absent, Precision::Exact);
-        column.max_value = greatest.cloned().map_or(Precision::Absent, Precision::Exact);
+        column.min_value = lowest.cloned().map_or(Precision::Absent, Precision::Exact);
+        column.max_value = highest.cloned().map_or(Precision::Absent, Precision::Exact);
     }
 
     let scan: Arc<dyn ExecutionPlan> = DataSourceExec::from_data_source(

@@ -17,6 +17,7 @@ use datafusion::physical_plan::sorts::sort_preserving_merge::SortPreservingMerge
 use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties, Partitioning};
 
 use crate::aggregate::GroupExec;
+use crate::optimizer::barrier::BarrierExec;
 
 type Plan = Arc<dyn ExecutionPlan>;
 
@@ -54,7 +55,8 @@ fn replace(plan: Plan, needs_partitioning: bool) -> Result<Transformed<Plan>> {
         }));
     }
 
-    let keeps_partitions = plan.is::<FilterExec>()
+    let keeps_partitions = plan.is::<BarrierExec>()
+        || plan.is::<FilterExec>()
         || plan.is::<LocalLimitExec>()
         || plan.is::<ProjectionExec>()
         || plan.is::<SortExec>();

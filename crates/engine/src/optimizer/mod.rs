@@ -67,7 +67,7 @@ pub(crate) fn with_rules(
         physical_rules.push(Arc::new(top_rows::SortOnlyTopRows));
     }
 
-    physical_rules.push(Arc::new(top_k::LargeTopKBySorting));
+    physical_rules.push(Arc::new(top_k::LargeTopKBySorting(mode)));
     physical_rules.push(Arc::new(recursive_order::KeepRecursiveOrder));
     physical_rules.push(Arc::new(windows::StreamWindows));
     physical_rules.push(Arc::new(scans::ReplaceScans));

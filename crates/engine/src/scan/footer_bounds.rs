@@ -10,7 +10,7 @@ use datafusion::parquet::arrow::{ProjectionMask, parquet_to_arrow_schema_by_colu
 use datafusion::parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
 use engine_rows::is_string;
 
-use crate::table::{Bounds, BoundsFilter, Leaf};
+use crate::table::{Bounds, BoundsFilter, Leaf, RECORD_COLUMN};
 
 /// Returns which row groups may have a match.
 pub(super) fn matching_groups(filter: &BoundsFilter, footer: &ParquetMetaData) -> Vec<bool> {
@@ -78,11 +78,13 @@ fn converter<'a>(
 
 /// Returns the file's column for a leaf, if it has the leaf's type.
 fn column_of(leaf: &Leaf, footer: &ParquetMetaData) -> Option<usize> {
-    // The tables of plans may have NaN, which bounds leave out. They have no structs.
-    if leaf.data_type.is_floating() && leaf.path.len() == 1 {
+    // The tables of plans may have NaN, which bounds leave out. They have no structs, and no `_record`.
+    let schema = footer.file_metadata().schema_descr();
+    let is_of_stream =
+        leaf.path.len() > 1 || schema.columns().first().is_some_and(|it| it.name() == RECORD_COLUMN);
+    if leaf.data_type.is_floating() && !is_of_stream {
         return None;
     }
-    let schema = footer.file_metadata().schema_descr();
     let column =
         schema.columns().iter().position(|it| it.max_rep_level() == 0 && it.path().parts() == leaf.path)?;
     let alone =

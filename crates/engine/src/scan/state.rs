@@ -14,7 +14,7 @@ use datafusion::parquet::errors::ParquetError;
 use datafusion::parquet::file::metadata::{PageIndexPolicy, ParquetMetaData, RowGroupMetaData};
 use datafusion::physical_expr::expressions::DynamicFilterPhysicalExpr;
 use datafusion::physical_expr::projection::ProjectionExprs;
-use datafusion::physical_expr::{PhysicalExpr, conjunction_opt, split_conjunction};
+use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr, conjunction_opt, split_conjunction};
 use datafusion::physical_expr_common::physical_expr::{snapshot_generation, snapshot_physical_expr};
 use engine_rows::PageCache;
 use ngram_filter::Search;
@@ -101,8 +101,12 @@ impl Scan {
         let (dynamic, mut fixed): (Vec<_>, Vec<_>) = conjuncts.partition(is_dynamic);
         let outputs: Vec<_> = source.projection().into_iter().flat_map(ProjectionExprs::expr_iter).collect();
         let vectors = match context.session_config().get_extension() {
-            Some(cache) => Some((Arc::new(LeafPlan::new(&fixed, &dynamic, &outputs, &schema)?), cache)),
-            None => None,
+            Some(cache)
+                if source.table_schema().virtual_columns().is_empty() && !outputs.iter().any(names_file) =>
+            {
+                Some((Arc::new(LeafPlan::new(&fixed, &dynamic, &outputs, &schema)?), cache))
+            }
+            _ => None,
         };
 
         for conjunct in table.condition.iter().flat_map(split_conjunction) {
@@ -202,6 +206,14 @@ impl Scan {
         };
         footer.row_groups().iter().map(of_group).collect()
     }
+}
+
+/// Only `DataFusion`'s reader evaluates `input_file_name()`, and the virtual column behind `file_row_index()`.
+fn names_file(expr: &Expr) -> bool {
+    let is_call = |node: &Expr| {
+        node.downcast_ref::<ScalarFunctionExpr>().is_some_and(|it| it.name() == "input_file_name")
+    };
+    expr.exists(|node| Ok(is_call(node))).unwrap_or(true)
 }
 
 fn is_dynamic(expr: &Expr) -> bool {

@@ -58,7 +58,8 @@ impl ServerStore {
         let read = |range: Range<u64>| async move {
             let end = range.end;
             let part = |start: u64| {
-                self.request(name.to_string(), vec![start..end.min(start + PAYLOAD_BYTES_MAX as u64)])
+                let range = start..end.min(start + PAYLOAD_BYTES_MAX as u64);
+                self.request(name.to_string(), vec![range])
             };
             let parts = stream::iter(range.step_by(PAYLOAD_BYTES_MAX)).map(part).buffered(READS_IN_FLIGHT);
             collect_bytes(parts, None).await

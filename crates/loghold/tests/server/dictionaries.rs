@@ -145,3 +145,34 @@ fn the_least_and_greatest_values_come_from_bounds_that_have_no_erased_row() {
     server.append("t", r#"{"n": -2}"#);
     assert_eq!(server.rows(sql), json!([{"least": -2, "greatest": 5}]));
 }
+
+#[test]
+fn a_value_that_the_filter_excludes_does_not_decide_the_size_of_a_result() {
+    let server = TestServer::start("--seal-after 1s");
+    server.seal("t", json!([{"n": 3}, {"n": 2_000_000_000}, {"n": i64::MAX}, {"n": 1}]).to_string());
+    let bars = server.rows("SELECT repeat('#', n) AS bar, rpad('', n, '-') AS line FROM t WHERE n < 10");
+    assert_eq!(bars, json!([{"bar": "###", "line": "---"}, {"bar": "#", "line": "-"}]));
+}
+
+#[test]
+fn a_large_limit_sorts_its_input_only_if_it_keeps_much_of_it() {
+    let server = TestServer::start("");
+    server.append_numbers("t", 0..200);
+    let uses_heap = |tables: &str| {
+        let plan = server.rows(&format!("EXPLAIN SELECT a.n FROM {tables} ORDER BY -a.n LIMIT 20000"));
+        plan.to_string().contains("TopK")
+    };
+    assert!(!uses_heap("t a, t b"));
+    assert!(uses_heap("t a, t b, t c"));
+}
+
+#[test]
+fn the_functions_that_describe_a_rows_file_work() {
+    let server = TestServer::start("--seal-after 1s");
+    server.seal("t", r#"[{"n": 7}, {"n": 8}]"#);
+    assert_eq!(server.rows("SELECT n FROM t WHERE file_row_index() = 1"), json!([{"n": 8}]));
+    assert_eq!(
+        server.rows("SELECT count(DISTINCT input_file_name()) AS files FROM t"),
+        json!([{"files": 1}])
+    );
+}

@@ -35,7 +35,7 @@ const OTHERS: [&str; 7] = [
     "CASE WHEN small = 1 THEN 'NaN'::DOUBLE ELSE real END",
     "-real",
 ];
-const CONDITIONS: [&str; 20] = [
+const CONDITIONS: [&str; 21] = [
     "small = 3",
     "small IS NULL",
     "late IS NULL",
@@ -44,6 +44,7 @@ const CONDITIONS: [&str; 20] = [
     "id BETWEEN 9000 AND 21000",
     "flag",
     "real = 0",
+    "real < 0 OR real > 1",
     "widened < 2.5",
     "word <> ''",
     "word IN ('Äpfel', 'pear', 'absent')",

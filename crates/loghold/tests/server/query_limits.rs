@@ -41,7 +41,7 @@ fn sql_reads_no_file_and_changes_nothing() {
     }
     assert_eq!(
         fs::read(format!("/proc/{engine}/environ")).unwrap(),
-        b"GLIBC_TUNABLES=glibc.malloc.hugetlb=1:glibc.malloc.tcache_count=256:glibc.malloc.mxfast=0\0"
+        b"GLIBC_TUNABLES=glibc.malloc.hugetlb=1\0"
     );
     assert_eq!(fs::read(format!("/proc/{engine}/oom_score_adj")).unwrap(), b"1000\n");
     assert_eq!(getpriority_process(Some(engine)), Ok(19.min(getpriority_process(None).unwrap() + 7)));

@@ -14,7 +14,7 @@ use parquet::arrow::ArrowSchemaConverter;
 use parquet::arrow::arrow_writer::{ArrowColumnChunk, ArrowRowGroupWriterFactory, compute_leaves};
 use parquet::errors::ParquetError;
 use parquet::file::metadata::{KeyValue, ParquetMetaData};
-use parquet::file::properties::WriterPropertiesPtr;
+use parquet::file::properties::{WriterProperties, WriterPropertiesPtr};
 use parquet::file::writer::SerializedFileWriter;
 use zstd::bulk::Compressor;
 
@@ -28,6 +28,11 @@ const GROUP_BYTES: usize = 24 << 20;
 /// A batch has *long rows* if their average size exceeds this. They count as uncompressed, because readers size their
 /// batches by a group's average row.
 pub(super) const LONG_ROW_BYTES: usize = 4 << 10;
+
+/// A reader holds the dictionaries of a row group in memory, and they can be far larger than the compressed buffer. So
+/// they share a limit, and a column that exceeds its rest is written without one. A small one is always allowed.
+const DICTIONARIES_BYTES_MAX: usize = GROUP_BYTES;
+const SMALL_DICTIONARY_BYTES: usize = 256 << 10;
 
 const BUFFER_ZSTD_LEVEL: i32 = 1;
 
@@ -111,6 +116,7 @@ impl WideWriter {
         }
 
         let mut group = self.file.next_row_group()?;
+        let mut dictionary_room = DICTIONARIES_BYTES_MAX;
         for (leaf, properties) in &mut self.leaves {
             let schema = Arc::new(Schema::new([Arc::clone(leaf)]));
             let properties = match properties {
@@ -120,7 +126,16 @@ impl WideWriter {
                     Some(&sample(&schema, leaf, &buffered)?),
                 )?)),
             };
-            encode_leaf(schema, leaf, Arc::clone(properties), &buffered)?.append_to_row_group(&mut group)?;
+
+            let bytes_max = dictionary_room.max(SMALL_DICTIONARY_BYTES);
+            let column = loop {
+                match encode_leaf(&schema, leaf, Arc::clone(properties), &buffered, bytes_max)? {
+                    Some(column) => break column,
+                    None => *properties = without_dictionary(properties),
+                }
+            };
+            dictionary_room = dictionary_room.saturating_sub(column.dictionary_bytes);
+            column.chunk.append_to_row_group(&mut group)?;
         }
         group.close().map(drop)
     }
@@ -132,7 +147,10 @@ impl WideWriter {
 
     /// Estimates the peak memory while the current row group is flushed, without the finished bytes.
     pub(super) fn memory_bytes(&self) -> usize {
-        2 * self.bytes + (self.column_chunks() + 3 * self.leaves.len()) * COLUMN_CHUNK_BYTES
+        let dictionary_bytes = if self.compressed > 0 { DICTIONARIES_BYTES_MAX } else { 0 };
+        2 * self.bytes
+            + dictionary_bytes
+            + (self.column_chunks() + 3 * self.leaves.len()) * COLUMN_CHUNK_BYTES
     }
 
     /// Estimates the size of the file. Buffered rows count with their size in memory.
@@ -197,20 +215,43 @@ fn sample(schema: &SchemaRef, leaf: &Field, buffered: &[PackedRows]) -> Result<R
     Ok(join_batches(schema, &batches)?)
 }
 
-/// Encodes one leaf column. The `parquet` crate only creates the writers for a whole file, so this uses a dummy file
-/// with that single column.
+struct EncodedLeaf {
+    chunk: ArrowColumnChunk,
+    /// An upper bound on the size of its dictionary.
+    dictionary_bytes: usize,
+}
+
+/// Encodes one leaf column. Returns `None` if its dictionary exceeds `dictionary_bytes_max`.
+///
+/// The `parquet` crate only creates the writers for a whole file, so this uses a dummy file with that single column.
 fn encode_leaf(
-    schema: SchemaRef,
+    schema: &SchemaRef,
     leaf: &Field,
     properties: WriterPropertiesPtr,
     buffered: &[PackedRows],
-) -> Result<ArrowColumnChunk, ParquetError> {
-    let root = ArrowSchemaConverter::new().convert(&schema)?.root_schema_ptr();
-    let dummy_file = SerializedFileWriter::new(io::sink(), root, properties)?;
-    let writer = ArrowRowGroupWriterFactory::new(&dummy_file, schema).create_column_writers(0)?.pop();
+    dictionary_bytes_max: usize,
+) -> Result<Option<EncodedLeaf>, ParquetError> {
+    let columns = ArrowSchemaConverter::new().convert(schema)?;
+    let has_dictionary = columns.columns().iter().any(|column| properties.dictionary_enabled(column.path()));
+    let dummy_file = SerializedFileWriter::new(io::sink(), columns.root_schema_ptr(), properties)?;
+    let writer =
+        ArrowRowGroupWriterFactory::new(&dummy_file, Arc::clone(schema)).create_column_writers(0)?.pop();
     let mut writer = writer.ok_or_else(|| ParquetError::General("a column has no values".to_owned()))?;
+
+    let mut dictionary_bytes = 0;
     for packed in buffered {
         compute_leaves(leaf, &packed.column(leaf)?)?.iter().try_for_each(|values| writer.write(values))?;
+        if has_dictionary {
+            dictionary_bytes = writer.get_estimated_total_bytes();
+        }
+        if dictionary_bytes > dictionary_bytes_max {
+            return Ok(None);
+        }
     }
-    writer.close()
+    Ok(Some(EncodedLeaf { chunk: writer.close()?, dictionary_bytes }))
+}
+
+/// The properties of a leaf enable its dictionary only by default.
+fn without_dictionary(properties: &WriterProperties) -> WriterPropertiesPtr {
+    Arc::new(properties.clone().into_builder().set_dictionary_enabled(false).build())
 }

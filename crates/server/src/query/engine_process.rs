@@ -34,12 +34,9 @@ const ENGINE_REQUESTS_MAX: usize = 512;
 /// How much of the engine's stderr is kept to diagnose a crash.
 const STDERR_BYTES_MAX: u64 = 4096;
 
-/// Settings of glibc's allocator for which there is no `mallopt`.
-///
-/// Large allocations, such as hash tables, get transparent huge pages, and so cause fewer page faults and TLB misses. The
-/// memory limit counts mappings, so it is not affected. Planning frees many small blocks at once, which the cache of each
-/// thread takes up instead of the fast bins.
-const MALLOC_TUNABLES: &str = "glibc.malloc.hugetlb=1:glibc.malloc.tcache_count=256:glibc.malloc.mxfast=0";
+/// Makes glibc request transparent huge pages for large allocations, such as hash tables. They then cause fewer page
+/// faults and TLB misses. The memory limit counts mappings, so it is not affected. There is no `mallopt` for this.
+const HUGE_PAGES: &str = "glibc.malloc.hugetlb=1";
 
 /// One item of a streamed query result. The last item is `Ok(None)` or an error.
 pub(crate) type ResultPiece = Result<Option<Bytes>, QueryError>;
@@ -221,7 +218,7 @@ impl EngineProcess {
 /// Returns a command for this program, without the credentials in the server's environment.
 pub(super) fn engine_command() -> io::Result<std::process::Command> {
     let mut command = std::process::Command::new(host::process_calls().own_program()?);
-    command.arg0("loghold").env_clear().env("GLIBC_TUNABLES", MALLOC_TUNABLES);
+    command.arg0("loghold").env_clear().env("GLIBC_TUNABLES", HUGE_PAGES);
     command.envs(host::is_portable().then_some((host::PORTABLE_VARIABLE, "1")));
     command.envs(
         std::env::var_os(query_wire::ORACLE_VARIABLE).map(|value| (query_wire::ORACLE_VARIABLE, value)),

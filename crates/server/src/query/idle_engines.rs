@@ -4,7 +4,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use host::locked;
-use query_wire::{QueryError, QueryErrorKind};
+use query_wire::{QueryError, QueryErrorKind, page_cache_bytes};
 use tokio::time::Instant;
 
 use crate::config::QueryLimits;
@@ -14,8 +14,8 @@ use crate::query::engine_usage::data_bytes;
 /// The idle timeout of an engine process. Stopping the process frees its memory, including any rows left in it.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// An idle engine may use this much memory for its stacks and functions, plus a quarter of its limit. Its caches take
-/// up to an eighth.
+/// An idle engine may use this much memory for its stacks and functions, plus its decoded pages and a quarter of its limit.
+/// Its other caches take up to an eighth.
 const BASE_BYTES: u64 = 32 << 20;
 
 /// The idle engines that have the same limits.
@@ -44,8 +44,8 @@ impl IdleEngines {
             .as_ref()
             .err()
             .is_none_or(|error| matches!(error.cause, QueryErrorKind::Query | QueryErrorKind::NoTable));
-        let is_large =
-            engine.id().and_then(data_bytes).is_some_and(|bytes| bytes > BASE_BYTES + self.limits.memory / 4);
+        let bytes_max = BASE_BYTES + page_cache_bytes(self.limits.memory) + self.limits.memory / 4;
+        let is_large = engine.id().and_then(data_bytes).is_some_and(|bytes| bytes > bytes_max);
         if is_sound && !is_large && engine.is_reusable() {
             locked(&self.engines).push((engine, Instant::now()));
         }

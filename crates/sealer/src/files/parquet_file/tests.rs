@@ -199,7 +199,8 @@ fn a_wide_file_is_read_in_small_batches() {
 fn a_wide_row_group_has_more_rows_than_its_buffer_could_hold_uncompressed() {
     const ROWS: u32 = 20_000;
     let kinds = rows(ROWS);
-    let lines = StringArray::from_iter_values((0..ROWS).map(|row| format!("{row:2000}")));
+    // The first rows suggest a dictionary.
+    let lines = StringArray::from_iter_values((0..ROWS).map(|row| format!("{:2000}", row.max(5000))));
     let nulls: ArrayRef = Arc::new(Float64Array::new_null(ROWS as usize));
     let columns = [kinds.columns(), &[Arc::new(lines) as ArrayRef], &vec![nulls; 60]].concat();
     let field = |(id, column): (usize, &ArrayRef)| {
@@ -212,7 +213,10 @@ fn a_wide_row_group_has_more_rows_than_its_buffer_could_hold_uncompressed() {
     let mut encoder = Encoder::of_shape("wide", rows.schema());
     encoder.add(&rows).unwrap();
     let file = encoder.finish().unwrap().0;
-    assert_eq!(ParquetMetaDataReader::new().parse_and_finish(&file).unwrap().num_row_groups(), 1);
+    let footer = ParquetMetaDataReader::new().parse_and_finish(&file).unwrap();
+    let [group] = footer.row_groups() else { panic!("{} row groups", footer.num_row_groups()) };
+    let has_dictionary = |column: usize| group.column(column).dictionary_page_offset().is_some();
+    assert!(has_dictionary(3) && !has_dictionary(kinds.num_columns()));
     let batches: Vec<RecordBatch> = reader("wide", file).unwrap().map(Result::unwrap).collect();
     assert!(concat_batches(&rows.schema(), &batches).unwrap().columns() == rows.columns());
 }
