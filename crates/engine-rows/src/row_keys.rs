@@ -14,11 +14,12 @@ use datafusion::logical_expr::{
     ColumnarValue, Expr, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
 
-/// Returns the key of `values`, which is never NULL.
+/// Returns the key of `values`, which have the types of `fields`. It is never NULL.
 #[must_use]
-pub fn row_key(values: Vec<Expr>) -> Expr {
-    ScalarUDF::new_from_impl(Encode { signature: Signature::variadic_any(Volatility::Immutable) })
-        .call(values)
+pub fn row_key(values: Vec<Expr>, fields: &Fields) -> Expr {
+    let signature = Signature::variadic_any(Volatility::Immutable);
+    let types = fields.iter().map(|field| field.data_type().clone()).collect();
+    ScalarUDF::new_from_impl(Encode { signature, types }).call(values)
 }
 
 /// Returns the value at `index` of a key whose values have the types of `fields`, or NULL if the key is NULL.
@@ -41,6 +42,7 @@ fn arrays(call: &ScalarFunctionArgs) -> Result<Vec<ArrayRef>> {
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct Encode {
     signature: Signature,
+    types: Vec<DataType>,
 }
 
 impl ScalarUDFImpl for Encode {
@@ -57,7 +59,14 @@ impl ScalarUDFImpl for Encode {
     }
 
     fn invoke_with_args(&self, call: ScalarFunctionArgs) -> Result<ColumnarValue> {
-        let columns = arrays(&call)?;
+        // The optimizer tries conditions on a NULL without a type, which has another encoding.
+        let mut columns = arrays(&call)?;
+        for (column, data_type) in columns.iter_mut().zip(&self.types) {
+            if column.data_type().is_null() {
+                *column = new_null_array(data_type, column.len());
+            }
+        }
+
         let rows = converter(columns.iter().map(|column| column.data_type()))?.convert_columns(&columns)?;
         Ok(ColumnarValue::Array(Arc::new(rows.try_into_binary()?)))
     }

@@ -57,8 +57,10 @@ impl Domain {
         }
 
         let own_values: Vec<Expr> = values.iter().map(as_own_value).collect::<Result<_>>()?;
-        let fields = own_values.iter().map(|value| Ok(value.to_field(&schema)?.1)).collect::<Result<_>>()?;
-        let keys = Aggregate::try_new(Arc::new(outer), vec![row_key(own_values).alias(KEY)], Vec::new())?;
+        let fields: Fields =
+            own_values.iter().map(|value| Ok(value.to_field(&schema)?.1)).collect::<Result<_>>()?;
+        let keys =
+            Aggregate::try_new(Arc::new(outer), vec![row_key(own_values, &fields).alias(KEY)], Vec::new())?;
         Ok(Domain { values, fields, keys: repeatable("outer_values", LogicalPlan::Aggregate(keys))? })
     }
 
@@ -69,12 +71,12 @@ impl Domain {
 
     /// Returns the key of an outer row, for the outer query.
     pub(super) fn key_of_row(&self) -> Result<Expr> {
-        Ok(row_key(self.values.iter().map(as_own_value).collect::<Result<_>>()?))
+        Ok(row_key(self.values.iter().map(as_own_value).collect::<Result<_>>()?, &self.fields))
     }
 
     /// Returns the key of an outer row, for a subquery.
     pub(super) fn key_of_outer_row(&self) -> Expr {
-        row_key(self.values.clone())
+        row_key(self.values.clone(), &self.fields)
     }
 
     /// Returns a row for each key.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::AsArray;
 use datafusion::arrow::compute;
-use datafusion::arrow::datatypes::{DataType, Fields, Int64Type};
+use datafusion::arrow::datatypes::{DataType, Int64Type};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{Column, TableReference};
 use datafusion::error::Result;
@@ -127,11 +127,12 @@ impl OuterRows {
         }
 
         // A second row is an error only where the value is used. As a key, a value of any type has a maximum.
-        let calls = vec![max(row_key(vec![value])).alias(&result), count(lit(1)).alias(&rows_count)];
+        let fields = subquery.schema().fields();
+        let calls = vec![max(row_key(vec![value], fields)).alias(&result), count(lit(1)).alias(&rows_count)];
         let results = Aggregate::try_new(Arc::new(rows.plan), vec![key], calls)?;
         self.join(LogicalPlan::Aggregate(results), &rows.key, domain)?;
         let only = only_row(hidden_column(&self.joined, &result)?, hidden_column(&self.joined, &rows_count)?);
-        Ok(row_key_value(only, &Fields::clone(subquery.schema().fields()), 0))
+        Ok(row_key_value(only, fields, 0))
     }
 
     /// Adds the columns of `results`, which has at most one row for each key.

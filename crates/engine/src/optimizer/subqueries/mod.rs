@@ -77,7 +77,13 @@ impl Decorrelate {
                 Expr::Exists(Exists { subquery, .. }) | Expr::InSubquery(InSubquery { subquery, .. }),
             ) = (self.kind, &mut expr)
             {
-                subquery.subquery = Arc::new(prepare(LogicalPlan::clone(&subquery.subquery), config)?);
+                let plan = LogicalPlan::clone(&subquery.subquery);
+                subquery.subquery =
+                    Arc::new(if self.kind == SubqueryKind::Predicate && !is_correlated(&plan) {
+                        prepare_uncorrelated(plan)?
+                    } else {
+                        prepare(plan, config)?
+                    });
             }
             Ok(Transformed::yes(expr))
         };
@@ -94,6 +100,15 @@ fn prepare(subquery: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Logica
     let plan = keys::with_unique_keys(rewrite_correlated(subquery, &keys::lift_join_conditions)?, config)?;
     let plan = rewrite_correlated(plan, &|node| Ok(node.map_children(hide_aggregates)?.data))?;
     if columns(plan.schema()) == outputs { Ok(plan) } else { projected(plan, outputs) }
+}
+
+/// The rule for `IN` gives up on any aggregate that follows one without keys.
+fn prepare_uncorrelated(subquery: LogicalPlan) -> Result<LogicalPlan> {
+    if !subquery.exists(|node| Ok(matches!(node, LogicalPlan::Aggregate(it) if it.group_expr.is_empty())))? {
+        return Ok(subquery);
+    }
+    let outputs = columns(subquery.schema());
+    projected(hide_aggregates(subquery)?.data, outputs)
 }
 
 /// The rules take an aggregate without outer references for a correlated one, but they skip a `Subquery` node.
