@@ -9,14 +9,13 @@ use datafusion::arrow::buffer::{BooleanBuffer, Buffer, NullBuffer, OffsetBuffer}
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::error::{DataFusionError, Result};
 use datafusion::parquet::basic::{self, ConvertedType, Encoding, LogicalType, Type};
-use datafusion::parquet::column::page::{self, PageMetadata, PageReader};
-use datafusion::parquet::column::reader::ColumnReaderImpl;
-use datafusion::parquet::data_type::Int64Type;
+use datafusion::parquet::column::page;
 use datafusion::parquet::errors::ParquetError;
 use datafusion::parquet::file::metadata::ColumnChunkMetaData;
 use datafusion::parquet::file::statistics::Statistics;
 use datafusion::parquet::schema::types::ColumnDescPtr;
 
+use crate::pages::deltas;
 use crate::pages::hybrid::{self, Word};
 use crate::vectors::take_rows;
 
@@ -165,7 +164,9 @@ impl PageDecoder {
                 ))))
             }
             Encoding::DELTA_BINARY_PACKED if self.column.physical_type() == Type::INT64 => {
-                self.deltas(page, rows, nulls).map(Page::Values)
+                let values = deltas::decode(values, present(rows, nulls.as_ref()));
+                let values = values.ok_or_else(|| corrupt("its differences are invalid"))?;
+                self.primitives(spread(values, nulls.as_ref(), 0).into(), rows, nulls).map(Page::Values)
             }
             _ => Err(corrupt("its column does not list its encoding")),
         }
@@ -293,18 +294,6 @@ impl PageDecoder {
         #[expect(unsafe_code, reason = "Arrow's validation takes longer than all of the decoding")]
         Ok(Arc::new(unsafe { StringArray::new_unchecked(offsets, data.into(), nulls) }))
     }
-
-    /// Only record ids have this encoding, so the `parquet` crate's speed is enough.
-    fn deltas(&self, page: page::Page, rows: usize, nulls: Option<NullBuffer>) -> Result<ArrayRef> {
-        let mut reader =
-            ColumnReaderImpl::<Int64Type>::new(Arc::clone(&self.column), Box::new(OnePage(Some(page))));
-        let mut values = Vec::with_capacity(rows);
-        reader.read_records(rows, Some(&mut Vec::new()), None, &mut values)?;
-        if values.len() != present(rows, nulls.as_ref()) {
-            return Err(corrupt("its values end early"));
-        }
-        self.primitives(spread(values, nulls.as_ref(), 0).into(), rows, nulls)
-    }
 }
 
 fn present(rows: usize, nulls: Option<&NullBuffer>) -> usize {
@@ -326,34 +315,4 @@ fn spread<T: Copy>(values: Vec<T>, nulls: Option<&NullBuffer>, filler: T) -> Vec
 fn big_endian(bytes: &[u8]) -> i128 {
     let sign = if bytes.first().is_some_and(|byte| *byte >= 0x80) { -1 } else { 0 };
     bytes.iter().fold(sign, |value, byte| value << 8 | i128::from(*byte))
-}
-
-struct OnePage(Option<page::Page>);
-
-impl Iterator for OnePage {
-    type Item = Result<page::Page, ParquetError>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        self.0.take().map(Ok)
-    }
-}
-
-impl PageReader for OnePage {
-    fn get_next_page(&mut self) -> Result<Option<page::Page>, ParquetError> {
-        Ok(self.0.take())
-    }
-
-    fn peek_next_page(&mut self) -> Result<Option<PageMetadata>, ParquetError> {
-        let levels = |page: &page::Page| Some(page.num_values() as usize);
-        Ok(self.0.as_ref().map(|page| PageMetadata {
-            num_rows: None,
-            num_levels: levels(page),
-            is_dict: false,
-        }))
-    }
-
-    fn skip_next_page(&mut self) -> Result<(), ParquetError> {
-        self.0 = None;
-        Ok(())
-    }
 }

@@ -33,7 +33,7 @@ pub(super) fn decode<W: Word>(mut bytes: &[u8], width: usize, count: usize) -> O
 
     let mut values = Vec::with_capacity(count + GROUP);
     while values.len() < count {
-        let header = read_varint(&mut bytes)?;
+        let header = read_header(&mut bytes)?;
         let missing = count - values.len();
         if header & 1 == 0 {
             let value = bytes.split_off(..width.div_ceil(8))?;
@@ -56,15 +56,19 @@ pub(super) fn decode<W: Word>(mut bytes: &[u8], width: usize, count: usize) -> O
 
 /// Returns whether the first run repeats a `value` of one byte at least `count` times.
 pub(super) fn is_one_run(mut bytes: &[u8], value: u8, count: usize) -> bool {
-    read_varint(&mut bytes).is_some_and(|header| header & 1 == 0 && header >> 1 >= count)
+    read_header(&mut bytes).is_some_and(|header| header & 1 == 0 && header >> 1 >= count)
         && bytes.first() == Some(&value)
 }
 
-fn read_varint(bytes: &mut &[u8]) -> Option<usize> {
+fn read_header(bytes: &mut &[u8]) -> Option<usize> {
+    u32::try_from(read_varint(bytes)?).ok().map(|header| header as usize)
+}
+
+pub(super) fn read_varint(bytes: &mut &[u8]) -> Option<u64> {
     let mut value = 0;
-    for shift in (0..35).step_by(7) {
+    for shift in (0..64).step_by(7) {
         let byte = *bytes.split_off_first()?;
-        value |= usize::from(byte & 0x7f) << shift;
+        value |= u64::from(byte & 0x7f) << shift;
         if byte < 0x80 {
             return Some(value);
         }

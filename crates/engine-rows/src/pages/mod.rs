@@ -11,6 +11,7 @@
 mod cache;
 mod column;
 mod decoder;
+mod deltas;
 mod group;
 mod hybrid;
 mod rows;
