@@ -123,8 +123,8 @@ fn a_panic_is_no_client_error_and_its_engine_is_replaced() {
 #[test]
 fn an_engine_that_stays_large_is_replaced() {
     host::needs_linux!("/proc");
-    // This limit allows one thread, so the query allocates the same blocks in every run.
-    let server = TestServer::start("--query-memory 144MiB --query-disk 0");
+    // This limit allows one thread, so the query allocates the same blocks in every run. It allows no cached pages.
+    let server = TestServer::start("--query-memory 128MiB --query-disk 0");
     server.rows("SELECT 1");
     server.rows("SELECT 2");
     let [engine] = engines(&server)[..] else { panic!("a small engine is kept") };
