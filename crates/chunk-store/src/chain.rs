@@ -13,6 +13,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use host::Clock;
 
 use crate::chain_state::ChainState;
@@ -34,6 +35,10 @@ const LISTING_INTERVAL: usize = 64;
 
 /// The most checkpoints of the smallest size that one publish writes. A store from an earlier release lacks many.
 const CHECKPOINTS_PER_PUBLISH_MAX: usize = 1024;
+
+/// How many manifests are requested at once. A poll seldom finds more than two, and each request costs money.
+const FIRST_READ_BATCHES: [usize; 5] = [1, 1, 1, 4, 16];
+const READ_BATCH_MAX: usize = 32;
 
 /// How often one call restarts because another epoch has started.
 const EPOCH_RESTARTS_MAX: usize = 64;
@@ -421,24 +426,31 @@ impl ManifestChain {
     fn read_to_end(&mut self) -> Result<(), Error> {
         // The first marker and the manifests before it are never deleted, so they are valid without a check for later
         // epochs.
+        let mut next_entries = self.next_entries();
         while self.epoch() == 0 {
-            if !self.read_next()? {
-                return Ok(());
-            }
+            let Some(bytes) = next_entries.next() else { return Ok(()) };
+            self.apply(&bytes?)?;
         }
 
         for _ in 0..EPOCH_RESTARTS_MAX {
-            let mut unconfirmed_entries = Vec::new();
-            for name in (self.next_sequence()..).map(manifest_name) {
-                let Some(bytes) = self.store.place().get(&name, MANIFEST_BYTES_MAX)? else { break };
-                unconfirmed_entries.push(bytes);
-            }
+            let unconfirmed_entries: Vec<Bytes> = self.next_entries().collect::<Result<_, _>>()?;
             if !self.load_newer_epoch()? {
                 return unconfirmed_entries.iter().try_for_each(|bytes| self.apply(bytes));
             }
         }
         let what = "reading the manifests: new epochs kept starting during the read".to_owned();
         Err(Error::Store { what, is_transient: true })
+    }
+
+    /// Returns the objects after the last known one, until one does not exist. They are requested when they are needed.
+    fn next_entries(&self) -> impl Iterator<Item = Result<Bytes, Error>> + use<> {
+        let store = self.store.clone();
+        let mut names = (self.next_sequence()..).map(manifest_name);
+        let batches = FIRST_READ_BATCHES.into_iter().chain(std::iter::repeat(READ_BATCH_MAX));
+        let read = move |count| {
+            store.place().get_many(&names.by_ref().take(count).collect::<Vec<_>>(), MANIFEST_BYTES_MAX)
+        };
+        batches.flat_map(read).map_while(Result::transpose)
     }
 
     /// Reads the manifests that are in checkpoints. Each is validated as if it were read from its own object.

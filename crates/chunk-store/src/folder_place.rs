@@ -45,6 +45,11 @@ impl Place for FolderPlace {
         self.parent.get(&self.full_name(name), bytes_max)
     }
 
+    fn get_many(&self, names: &[String], bytes_max: u64) -> Vec<Result<Option<Bytes>, Error>> {
+        let names: Vec<_> = names.iter().map(|name| self.full_name(name)).collect();
+        self.parent.get_many(&names, bytes_max)
+    }
+
     fn get_pieces(&self, name: &str, bytes_max: u64, take: &mut dyn FnMut(&[u8])) -> Result<bool, Error> {
         self.parent.get_pieces(&self.full_name(name), bytes_max, take)
     }

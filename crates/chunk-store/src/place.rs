@@ -110,6 +110,19 @@ pub trait Place: fmt::Debug + Send + Sync {
     /// [`Error::Store`]; [`Error::Damaged`] when it is longer than `bytes_max`.
     fn get(&self, name: &str, bytes_max: u64) -> Result<Option<Bytes>, Error>;
 
+    /// Like [`Place::get`] for each name, and in parallel where that is faster. The results may end after the first one that
+    /// is no object.
+    fn get_many(&self, names: &[String], bytes_max: u64) -> Vec<Result<Option<Bytes>, Error>> {
+        let mut results = Vec::new();
+        for name in names {
+            results.push(self.get(name, bytes_max));
+            if !matches!(results.last(), Some(Ok(Some(_)))) {
+                break;
+            }
+        }
+        results
+    }
+
     /// Like [`Place::get`], but streams the object to `take` in pieces. Returns whether it exists.
     ///
     /// # Errors

@@ -456,6 +456,23 @@ impl Place for RemotePlace {
         }
     }
 
+    fn get_many(&self, names: &[String], bytes_max: u64) -> Vec<Result<Option<Bytes>, Error>> {
+        let Some((first, others)) = names.split_first() else { return Vec::new() };
+        thread::scope(|scope| {
+            let spawn = |name: &'_ String| {
+                let name = name.clone();
+                thread::Builder::new().spawn_scoped(scope, move || self.get(&name, bytes_max)).ok()
+            };
+            let threads: Vec<_> = others.iter().map(spawn).collect();
+            let mut results = vec![self.get(first, bytes_max)];
+            for (name, thread) in others.iter().zip(threads) {
+                let result = thread.and_then(|thread| thread.join().ok());
+                results.push(result.unwrap_or_else(|| self.get(name, bytes_max)));
+            }
+            results
+        })
+    }
+
     fn get_pieces(&self, name: &str, bytes_max: u64, take: &mut dyn FnMut(&[u8])) -> Result<bool, Error> {
         if bytes_max <= PIECE_BYTES_MAX {
             return Ok(self.get(name, bytes_max)?.inspect(|whole| take(whole)).is_some());
