@@ -146,7 +146,7 @@ def take_overs(start: Start) -> None:
     report("the pause in a rolling update", max(sending.result()), "s", 2)
     (third := start()).append()
     second.process.kill()
-    report("a standby takes over", timed(third.append), "s", 12)
+    report("a standby takes over", timed(third.append), "s", 3)
 
 
 def empty_machine(start: Start, gib: int) -> None:
@@ -158,7 +158,12 @@ def empty_machine(start: Start, gib: int) -> None:
         list(threads.map(owner.append, [batch] * ((gib << 30) // len(batch))))
     owner.until_sealed()
     owner.process.kill()
-    report(f"an empty machine takes over, with {gib} GiB kept", timed(lambda: start().append()), "s", 15)
+    began = time.monotonic()
+    (successor := start()).append()
+    report(f"an empty machine takes over, with {gib} GiB kept", time.monotonic() - began, "s", 15)
+    successor.process.kill()
+    time.sleep(10)
+    report("  if it starts ten seconds after the failure", timed(lambda: start().append()), "s", 5)
 
 
 def costs(start: Start, bucket: FarBucket, seconds: float) -> None:

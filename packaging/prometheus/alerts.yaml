@@ -108,6 +108,21 @@ groups:
         for: 1m
         labels: {severity: ticket}
         annotations: {code: records_rejected, summary: "Records on {{ $labels.instance }} fit no table"}
+      - alert: LogholdSchemaUnknown
+        expr: loghold_stream_condition{code="schema_unknown"} > 0 or on (job, instance) loghold_condition{code="schema_unknown"} > 0
+        for: 2m
+        labels: {severity: page}
+        annotations: {code: schema_unknown, summary: "Records for {{ with $labels.stream }}the stream {{ . }}{{ else }}a stream{{ end }} on {{ $labels.instance }} are refused, because their schema is unknown"}
+      - alert: LogholdSchemaBlocked
+        expr: loghold_stream_condition{code="schema_blocked"} > 0 or on (job, instance) loghold_condition{code="schema_blocked"} > 0
+        for: 2m
+        labels: {severity: page}
+        annotations: {code: schema_blocked, summary: "Records for {{ with $labels.stream }}the stream {{ . }}{{ else }}a stream{{ end }} on {{ $labels.instance }} are refused, because its table cannot be rewritten for their schema"}
+      - alert: LogholdRecordsUndecoded
+        expr: loghold_stream_condition{code="records_undecoded"} > 0 or on (job, instance) loghold_condition{code="records_undecoded"} > 0
+        for: 1m
+        labels: {severity: ticket}
+        annotations: {code: records_undecoded, summary: "Records of {{ with $labels.stream }}the stream {{ . }}{{ else }}a stream{{ end }} on {{ $labels.instance }} were stored undecoded"}
       - alert: LogholdFilesMissing
         expr: loghold_stream_condition{code="files_missing"} > 0 or on (job, instance) loghold_condition{code="files_missing"} > 0
         for: 1m

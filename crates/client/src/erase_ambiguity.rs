@@ -94,12 +94,14 @@ pub(crate) fn columns_with_conversions<'c>(condition: &str, columns: &'c [Column
 
 /// Returns the columns that `condition` mentions, or none if it mentions the system column `unless`.
 fn mentioned_columns<'c>(condition: &str, columns: &'c [Column], unless: &str) -> Vec<&'c Column> {
-    let words = words(condition);
-    let mentions = |name: &str| words.iter().any(|word| word.eq_ignore_ascii_case(name));
-    if mentions(unless) {
+    if mentions(condition, unless) {
         return Vec::new();
     }
-    columns.iter().filter(|column| mentions(last_segment(&column.name))).collect()
+    columns.iter().filter(|column| mentions(condition, last_segment(&column.name))).collect()
+}
+
+pub(crate) fn mentions(condition: &str, column: &str) -> bool {
+    words(condition).iter().any(|word| word.eq_ignore_ascii_case(column))
 }
 
 /// Returns an SQL expression that is not NULL in the rows whose value did not match the type of `column`.

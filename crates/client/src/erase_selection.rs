@@ -21,6 +21,7 @@ const INPUT_BYTES_MAX: usize = 256 << 20;
 const SAMPLE_ROWS: u64 = 5;
 const SAMPLE_COLUMNS: usize = 8;
 const VALUE_CHARS_MAX: usize = 60;
+const NAMED_RECORDS_MAX: u64 = 10;
 
 /// What an erasure would delete. `--dry-run` prints these fields.
 #[derive(Debug, Serialize)]
@@ -136,6 +137,7 @@ pub(crate) async fn by_condition(
     let records = select(client, name, condition, "true").await?;
     ensure_no_misfit_selected(client, name, condition, &columns).await?;
     warn_of_converted_containers(client, name, condition, &columns).await?;
+    warn_of_undecoded_records(client, name, condition).await?;
     if let Some(partial) = erase_ambiguity::with_partial_matches(condition)
         && select(client, name, &partial, "true").await? != records
     {
@@ -230,6 +232,31 @@ async fn warn_of_converted_containers(
             ));
         }
     }
+    Ok(())
+}
+
+/// Names the records whose values are in `_raw`, because they could not be decoded. Their columns are NULL, so the condition
+/// has not examined them, unless it mentions `_raw`.
+async fn warn_of_undecoded_records(client: &ApiClient, name: &str, condition: &str) -> CommandResult<()> {
+    if erase_ambiguity::mentions(condition, "_raw") {
+        return Ok(());
+    }
+    let sql = format!(
+        "SELECT _record, (SELECT count(_raw) FROM \"{name}\") FROM \"{name}\" WHERE _raw IS NOT NULL ORDER BY _record LIMIT {NAMED_RECORDS_MAX}"
+    );
+    let (_, rows) = query_rows(client, &sql).await.map_err(condition_error)?;
+    let Some(count) = rows.first().and_then(|row| row.last()?.as_ref()?.parse::<u64>().ok()) else {
+        return Ok(());
+    };
+
+    let ids: Vec<&str> = rows.iter().filter_map(|row| row.first()?.as_deref()).collect();
+    let more = if count > NAMED_RECORDS_MAX { ", …" } else { "" };
+    print_message(&format!(
+        "warning: the condition could not examine {} whose value was not decoded in full (_record {}{more}): to search \
+         those too, add OR decode_lossy(_raw) LIKE '%VALUE%'",
+        counted(count, "record"),
+        ids.join(", ")
+    ));
     Ok(())
 }
 

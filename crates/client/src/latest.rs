@@ -1,4 +1,6 @@
 //! Writes the query of `loghold view create --latest`: the current row of each Kafka key.
+//!
+//! The order of events is that of their append times. A recovery keeps those, but gives its records later ids.
 
 use cli::process::exit::{CommandError, CommandResult};
 use cli::terminal::output::print_message;
@@ -12,6 +14,8 @@ use crate::report::StreamDetails;
 
 /// How many of the newest rows show the keys and types of an `after` that is one column of JSON.
 const SAMPLED_ROWS: usize = 10_000;
+
+const NEWEST_FIRST: &str = "_appended_at DESC, _record DESC";
 
 /// Where Debezium's envelope is: at the top of a value, or where the JSON converter puts it beside its schema.
 const ENVELOPE_PREFIXES: [&str; 2] = ["", "payload."];
@@ -38,8 +42,10 @@ pub(crate) async fn sql_for(client: &ApiClient, name: &str) -> CommandResult<Str
         Some("payload.") => "coalesce(_key->>'payload', _key)",
         _ => "_key",
     };
-    let newest =
-        format!("_record IN (SELECT max(_record) FROM {table} WHERE _key IS NOT NULL GROUP BY {key})");
+    let newest = format!(
+        "_record IN (SELECT _record FROM {table} WHERE _key IS NOT NULL\n    \
+         QUALIFY row_number() OVER (PARTITION BY {key} ORDER BY {NEWEST_FIRST}) = 1)"
+    );
 
     if !stream.expire.is_empty() {
         print_message(&format!(
@@ -77,9 +83,16 @@ pub(crate) async fn sql_for(client: &ApiClient, name: &str) -> CommandResult<Str
     }
 
     let columns = source_columns(client, &stream, &table, &format!("{prefix}after")).await?;
+    let [time, record] = ["_appended_at", "_record"].map(|column| {
+        format!(
+            "(SELECT {column} FROM {table} AS t WHERE t.{prefix}op = 't' ORDER BY {NEWEST_FIRST} LIMIT 1)"
+        )
+    });
+    let follows_truncation = format!(
+        "coalesce(_appended_at > {time}\n    OR (_appended_at = {time}\n      AND _record > {record}), true)"
+    );
     Ok(format!(
-        "SELECT {columns} FROM {table} AS t\nWHERE {newest}\n  AND {has_row}\n  AND _record > (SELECT \
-         coalesce(max(_record), 0) FROM {table} AS t WHERE t.{prefix}op = 't')"
+        "SELECT {columns} FROM {table} AS t\nWHERE {newest}\n  AND {has_row}\n  AND {follows_truncation}"
     ))
 }
 

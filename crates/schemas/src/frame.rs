@@ -63,9 +63,9 @@ impl<'a> Framed<'a> {
         })
     }
 
-    /// Returns whether the payload begins like a JSON object.
+    /// Returns whether the payload begins and ends like a JSON object.
     pub fn is_like_json(&self) -> bool {
-        self.payload.trim_ascii_start().starts_with(b"{")
+        matches!(self.payload.trim_ascii(), [b'{', .., b'}'])
     }
 
     /// Returns whether the id is in a header, and not before the payload.

@@ -53,7 +53,7 @@ use crate::state::ServerState;
 use crate::supervisor::Supervisor;
 
 /// The timeout for closing the data manager and the logs at shutdown. In-flight responses get 8 s before that, so a
-/// shutdown takes at most 10 s, plus up to 3 s for the audit of a journal. Whatever is still open then is left as after
+/// shutdown takes at most 10 s, plus up to 3 s for the audit of the store. Whatever is still open then is left as after
 /// a crash, which loses no data.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(1500);
 
@@ -68,6 +68,9 @@ const HANDOVER_TIME_MIN: Duration = Duration::from_millis(500);
 /// With `--ack bucket`, the timeout for draining requests before the handover. It is short, because a standby is
 /// waiting for the handover.
 const BUCKET_ACK_DRAIN_TIMEOUT: Duration = Duration::from_millis(600);
+
+/// The timeout for the audit of schemas and views at shutdown. It runs beside that of the journal.
+const DEFINITIONS_AUDIT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The timeout for an S3 client that has stopped reading. Its response pins a file in the bucket cache.
 const S3_STALL_TIMEOUT: Duration = Duration::from_mins(1);
@@ -194,21 +197,25 @@ async fn serve(
         )
     }));
 
+    let mut is_yielding = false;
     let result = tokio::select! {
         exit = stop.received() => Ok(exit),
         () = reload_loop(&supervisor, &server, hangups) => Ok(Exit::Terminated),
         // `Supervisor` raises the shutdown signal if it cannot reopen the data manager.
         () = wait_closed(server.shutdown_signal()) => Ok(Exit::Error),
         reason = server.streams.wait_for_fatal_error() => Err(reason),
+        () = server.streams.wait_until_due_to_yield(), if server.streams.acks_from_bucket() => {
+            is_yielding = true;
+            Ok(Exit::Terminated)
+        }
         () = listening.as_mut().then(|()| std::future::pending()) => Ok(Exit::Error),
     };
 
     let stopped_at = Instant::now();
-    if has_journal && result.is_ok() {
+    if result.is_ok() {
         // Clients are still served during the audit, so it adds nothing to the downtime of a rolling update.
-        let streams = server.streams.clone();
         tokio::select! {
-            _audited = chunk_store::spawn_store_work(move || streams.audit_journal()) => {}
+            () = audit_store(&server) => {}
             () = listening.as_mut() => {}
         }
     }
@@ -224,7 +231,23 @@ async fn serve(
     }
 
     drop(timeout(CLOSE_TIMEOUT, run_on_supervisor(&supervisor, Supervisor::close)).await);
+    if is_yielding {
+        tokio::select! {
+            reason = server.streams.wait_for_successor() => return Err(reason),
+            _ = stop.received() => {}
+        }
+    }
     result.map(|exit| if exit == Exit::Terminated { Exit::Done } else { exit })
+}
+
+/// Writes again what the store has lost, because the next owner may have no other copy.
+async fn audit_store(server: &ServerState) {
+    let (of_journal, of_definitions) = (server.streams.clone(), server.streams.clone());
+    let definitions = chunk_store::spawn_store_work(move || of_definitions.audit_definitions());
+    let _audited = tokio::join!(
+        chunk_store::spawn_store_work(move || of_journal.audit_journal()),
+        timeout(DEFINITIONS_AUDIT_TIMEOUT, definitions)
+    );
 }
 
 async fn write_handover(server: &ServerState, stopped_at: Instant) {

@@ -311,6 +311,7 @@ impl ServerComponents for ServerState {
     fn warnings(&self) -> Vec<String> {
         let mut warnings = self.queries.health.warnings.clone();
         warnings.extend(locked(&self.control_socket_warning).clone());
+        warnings.extend(crate::views::warnings(&self.streams));
         warnings
     }
 

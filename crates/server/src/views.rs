@@ -30,6 +30,20 @@ pub(crate) fn find(
     Ok(view.filter(|view| can_see(view, streams, permissions)))
 }
 
+/// Returns a warning for each view that `view create --latest` of version 0.1.6 has written. Those order by `_record`.
+pub(crate) fn warnings(streams: &Streams) -> Vec<String> {
+    let warning = |view: ViewReport| {
+        let (_, rest) = view.sql.split_once("\nWHERE _record IN (SELECT max(_record) FROM \"")?;
+        let (table, _) = rest.split_once("\" WHERE _key IS NOT NULL GROUP BY ")?;
+        let (name, stream) = (&view.name, streams.name_of_table(table)?);
+        Some(format!(
+            "the view {name} can return an outdated row after a failover or a restore: create it again with \
+             `loghold view create {name} --replace --latest={stream}`"
+        ))
+    };
+    visible(streams, &Permissions::all()).unwrap_or_default().into_iter().filter_map(warning).collect()
+}
+
 fn can_see(view: &ViewReport, streams: &Streams, permissions: &Permissions) -> bool {
     let is_readable =
         |(namespace, table): &(String, String)| permissions.can_read_table(streams, namespace, Some(table));

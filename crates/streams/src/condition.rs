@@ -21,6 +21,12 @@ pub enum ConditionKind {
     RecordsUnsealed,
     /// Recent records did not fit the schema of any table.
     RecordsRejected,
+    /// Kafka records are refused, because their schema id is unknown.
+    SchemaUnknown,
+    /// Kafka records are refused, because the rewrite for their schema's types cannot run.
+    SchemaBlocked,
+    /// Recent Kafka records named a schema, and were stored undecoded.
+    RecordsUndecoded,
     /// The tables cannot be loaded, or their store cannot be read.
     TableFailing,
     /// The process has crashed twice in the same background job of a table, so the table's background work is paused.

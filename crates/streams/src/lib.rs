@@ -36,27 +36,26 @@ mod write;
 pub use crate::id_set::IdSet;
 pub use crate::journal::JournalSettings;
 pub use crate::journal::check::{JournalGaps, check_journals, journal_gaps};
-pub use crate::journal::load::Damage;
 pub use crate::log::group_name::{consumer_for_group, is_group_consumer};
 pub use crate::metadata::claim::{Ack, Endpoints};
 pub use crate::metadata::defaults::{StreamDefaults, TableRetentionRule};
-pub use crate::metadata::definitions::{DefinitionEdit, DefinitionMap};
+pub use crate::metadata::definitions::{DefinitionEdit, DefinitionMap, check_definitions};
 pub use crate::metadata::identity::{ClaimedNamespace, Identity};
 pub use crate::metadata::name::{SEALER, ensure_stream_name, parse_namespace, table_of};
 pub use crate::metadata::own_files::ensure_no_foreign_entries;
 pub use crate::metadata::owner::{Challenge, Owner};
 pub use crate::metadata::ownership::IfClaimed;
 pub use crate::metadata::settings::{
-    CleanupPolicy, EffectiveSettings, Setting, SettingSource, SettingView, parse_partitions,
+    CleanupPolicy, EffectiveSettings, Setting, SettingSource, SettingView, UnknownSchemas, parse_partitions,
 };
 pub use crate::metadata::store::folders_of_tables;
-pub use crate::node::standby::{OwnerStatus, Standby, StartRole};
+pub use crate::node::standby::{OwnerStatus, Standby, StartRole, Unanswered};
 pub use crate::stream::deletion::unreadable::UnreadableRecords;
 pub use catalog::{Catalog, CatalogBucket, Namespace, OpenTable, path_in};
 pub use condition::{Condition, ConditionKind};
 pub use error::{
-    AmbiguousId, Completion, Error, Limit, MessageWithSource, NoStream, NotOwner, Superseded, Unconsumed,
-    WrongLog,
+    AmbiguousId, Completion, Damage, Error, Limit, MessageWithSource, NoStream, NotOwner, Superseded,
+    Unconsumed, WrongLog,
 };
 pub use log::append::{Append, Appended, BodyFormat, RECORDS_MAX};
 pub use log::group_offsets::GroupOffsets;
@@ -80,6 +79,7 @@ pub use registry::Streams;
 pub use stream::declaring::{DeclaredColumn, LookUpColumns};
 pub use stream::deletion::erasure::{ERASED_MAX, ErasureProgress};
 pub use stream::recovery::loss::Losses;
+pub use stream::schema_health::SchemaProblem;
 pub use stream::settings::Confirmation;
 pub use stream::stats::StreamStats;
 pub use stream::table::StreamInfo;

@@ -67,6 +67,7 @@ pub(super) const SHORT: &[Part] = &[
     Part { name: "wall times", minutes: 2, needs: &[], tests: Tests::MarkedAlone, variables: &[] },
     Part { name: "large cases", minutes: 3, needs: &[], tests: Tests::Marked, variables: &[] },
     Part { name: "generated SQL", minutes: 8, needs: &[], tests: Tests::Marked, variables: &[] },
+    Part { name: "needless failovers", minutes: 21, needs: &[], tests: Tests::Marked, variables: &[] },
     Part { name: "lost machines", minutes: 10, needs: &[], tests: Tests::Marked, variables: &[] },
     Part {
         name: "older engines",
@@ -169,6 +170,13 @@ pub(super) const LONG: &[Part] = &[
         needs: &[],
         tests: Tests::Rust("package(loghold-streams) & test(/^simulation::whatever/)"),
         variables: &[("LOGHOLD_SEEDS", "2000")],
+    },
+    Part {
+        name: "recoveries",
+        minutes: 10,
+        needs: &[],
+        tests: Tests::Rust("package(loghold-streams) & test(/^simulation::recovery::with/)"),
+        variables: &[("LOGHOLD_SEEDS", "1000")],
     },
     Part {
         // x 2: in a directory, and in MinIO behind a proxy that spoils requests.

@@ -60,6 +60,13 @@ fn general_advice(kind: ConditionKind) -> (&'static str, &'static str) {
             "records_rejected",
             "The table `_rejected` lists each record with the reason. Fix the plan or the producer.",
         ),
+        ConditionKind::SchemaUnknown => ("schema_unknown", "Register the schema."),
+        ConditionKind::SchemaBlocked => (
+            "schema_blocked",
+            "Free disk space or fix the other cause, and the rewrite resumes automatically. To keep a column's \
+             present type instead, pin it with `loghold stream pin`.",
+        ),
+        ConditionKind::RecordsUndecoded => ("records_undecoded", "Fix the producer, or register its schema."),
         ConditionKind::TableFailing => (
             "table_failing",
             "`loghold store check URL` lists what is missing from the store, and `loghold seal --why` shows \
@@ -141,6 +148,15 @@ fn advice_for_stream(kind: ConditionKind, name: &str, consumer: Option<&str>) ->
                  {accept_loss} repairs what it can and discards the rest."
             )
         }
+        ConditionKind::SchemaUnknown => format!(
+            "Restart the producer, so that it registers its schema again, or import the schema with its id. If \
+             another registry has it, name that with `--schema-registry`. To store such records without their \
+             columns, run `loghold stream set {name} unknown-schemas=accept`."
+        ),
+        ConditionKind::RecordsUndecoded => format!(
+            "The values are in the column `_raw`, and are not decoded later. Fix the producer, or register its \
+             schema. If the topic needs no columns, run `loghold stream set {name} unknown-schemas=accept`."
+        ),
         ConditionKind::TablePaused => format!(
             "Appends and consumers are not affected. If the server was killed for running out of memory, \
              raise its memory limit or lower `--memory`. Then run `loghold stream resume {name}`, or remove \

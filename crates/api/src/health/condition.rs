@@ -17,7 +17,7 @@ const TICKET: &str = "ticket";
 pub const STANDBY_FAILING: &str = "standby_failing";
 
 /// Every condition code with its severity. Each code has a metric, even while the condition is inactive.
-pub const CONDITION_CODES: [(&str, &str); 43] = [
+pub const CONDITION_CODES: [(&str, &str); 46] = [
     ("disk_full", PAGE),
     ("disk_failed", PAGE),
     ("fetch_failed", TICKET),
@@ -36,6 +36,9 @@ pub const CONDITION_CODES: [(&str, &str); 43] = [
     ("sealing_halted", PAGE),
     ("records_unsealed", TICKET),
     ("records_rejected", TICKET),
+    ("schema_unknown", PAGE),
+    ("schema_blocked", PAGE),
+    ("records_undecoded", TICKET),
     ("table_failing", PAGE),
     ("table_paused", PAGE),
     ("engine_unavailable", PAGE),

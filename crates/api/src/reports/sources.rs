@@ -29,6 +29,9 @@ pub struct SourcesReport {
     pub has_labels: bool,
     /// Whether the stream may contain records from files that it does not track.
     pub is_incomplete: bool,
+    /// Whether a recovery has lost the progress of loads, so that none may resume until `load-progress` is reset.
+    #[serde(default)]
+    pub is_progress_lost: bool,
 }
 
 /// The load progress of one file.
@@ -95,7 +98,12 @@ impl From<SourceList> for SourcesReport {
             is_doubtful: progress.is_doubtful,
             label: label.map(|label| Label::new(label.path, &label.state)),
         });
-        SourcesReport { sources: sources.collect(), has_labels: true, is_incomplete: list.is_incomplete }
+        SourcesReport {
+            sources: sources.collect(),
+            has_labels: true,
+            is_incomplete: list.is_incomplete,
+            is_progress_lost: list.is_progress_lost,
+        }
     }
 }
 

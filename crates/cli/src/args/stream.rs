@@ -132,9 +132,12 @@ Settings:
   seal-after  the maximum time until a record is flushed to the store
 
 Settings that affect only Kafka clients:
-  partitions      the topic's partition count; it can only increase
-  cleanup-policy  delete; compact, which keeps every record in the log; or compact,delete
-  batch-bytes     the maximum size of a producer batch
+  partitions       the topic's partition count; it can only increase
+  cleanup-policy   delete; compact, which keeps every record in the log; or compact,delete
+  batch-bytes      the maximum size of a producer batch
+  unknown-schemas  refuse or accept a record whose schema id is unknown
+
+After a recovery has lost which files were loaded, load-progress=default lets append --resume send again.
 
 Separate two limits with a comma. The value default reverts a setting to the server option of the same \
 name. Stream settings are saved in the stream's directory and in the store, so they survive a failover.

@@ -118,6 +118,9 @@ pub(super) fn refusal(input: &Input, step: &Step, options: &LoadOptions) -> Opti
         ),
         Doubt::ReadDifferently => "it was appended before with another format or other options".to_owned(),
         Doubt::MayHaveLostRecords => "the stream may have lost some of its records".to_owned(),
+        Doubt::ProgressLost => {
+            "the table may have its records, because a recovery has lost which files were loaded".to_owned()
+        }
     };
 
     let skipped = match known {
@@ -129,10 +132,18 @@ pub(super) fn refusal(input: &Input, step: &Step, options: &LoadOptions) -> Opti
     let dashes = if options.stream.starts_with('-') || input.name().starts_with('-') { "-- " } else { "" };
     let arguments =
         format!("{dashes}{} {}", shell_word(&options.stream), shell_word(&input.path.to_string_lossy()));
-    let hint = format!(
-        "with the same other options, run `loghold append {arguments}` to send all of it, or \
-         `loghold append --resume --as-known {arguments}` to skip {skipped}"
-    );
+    let hint = if *doubt == Doubt::ProgressLost {
+        format!(
+            "with the same other options, run `loghold append --resume --as-known {arguments}` for each file that the \
+             table has; after `loghold stream set {dashes}{} load-progress=default`, --resume sends all others",
+            shell_word(&options.stream)
+        )
+    } else {
+        format!(
+            "with the same other options, run `loghold append {arguments}` to send all of it, or \
+             `loghold append --resume --as-known {arguments}` to skip {skipped}"
+        )
+    };
     Some(CommandError::new(Exit::Incomplete, format!("{}: {reason}", input.name())).hint(hint))
 }
 

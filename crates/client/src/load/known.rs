@@ -32,6 +32,7 @@ pub(super) struct KnownFiles {
     lengths_by_head: BTreeMap<u32, BTreeSet<u64>>,
     pub(super) has_labels: bool,
     pub(super) is_incomplete: bool,
+    pub(super) is_progress_lost: bool,
 }
 
 impl Entry {
@@ -47,8 +48,8 @@ impl Entry {
 
 impl From<SourcesReport> for KnownFiles {
     fn from(report: SourcesReport) -> KnownFiles {
-        let SourcesReport { sources, has_labels, is_incomplete } = report;
-        let mut known = KnownFiles { has_labels, is_incomplete, ..KnownFiles::default() };
+        let SourcesReport { sources, has_labels, is_incomplete, is_progress_lost } = report;
+        let mut known = KnownFiles { has_labels, is_incomplete, is_progress_lost, ..KnownFiles::default() };
         for source in sources {
             let Some(key) = decode_key(&source.key) else { continue };
             let state = source

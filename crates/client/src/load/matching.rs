@@ -51,6 +51,8 @@ pub(super) enum Doubt {
     /// Other options have split its content into other records.
     ReadDifferently,
     MayHaveLostRecords,
+    /// The table may have more of its records than the log knows of.
+    ProgressLost,
 }
 
 #[derive(Debug)]

@@ -115,6 +115,7 @@ impl<'a> Planner<'a> {
         let edited = self.matching.edited(file, &survey);
         match (doubt, edited) {
             _ if survey.records == 0 => Ok(Step::Nothing),
+            _ if self.has_lost_progress() => Ok(self.step_in_doubt(file, &survey, Doubt::ProgressLost, None)),
             (Some(doubt), _) => Ok(self.step_in_doubt(file, &survey, doubt, id)),
             (None, Some(_)) => Ok(self.step_in_doubt(file, &survey, Doubt::Edited, edited)),
             (None, None) => {
@@ -130,6 +131,10 @@ impl<'a> Planner<'a> {
                 Ok(self.step_of_new(file, &survey, history, 0, None))
             }
         }
+    }
+
+    fn has_lost_progress(&self) -> bool {
+        self.known.is_progress_lost && self.options.resumes()
     }
 
     /// Warns if the previous file at this path had a waiting record, and the command lacks that file.
@@ -198,7 +203,10 @@ impl<'a> Planner<'a> {
             (_, None) => false,
         };
 
-        Ok(if !has_same_records {
+        let has_all = has_same_records && !is_cut && entry.progress.records >= survey.records;
+        Ok(if self.has_lost_progress() && !has_all {
+            self.step_in_doubt(file, &survey, Doubt::ProgressLost, None)
+        } else if !has_same_records {
             self.step_in_doubt(file, &survey, Doubt::ReadDifferently, Some(id))
         } else if entry.progress.is_doubtful && self.options.resumes() {
             self.step_in_doubt(file, &survey, Doubt::MayHaveLostRecords, Some(id))

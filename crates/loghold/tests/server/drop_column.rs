@@ -111,6 +111,15 @@ fn a_drop_reaches_dotted_keys_and_says_what_it_leaves() {
 }
 
 #[test]
+fn a_mistyped_column_purges_no_log() {
+    let server = TestServer::start(SEAL_AT_ONCE);
+    server.seal("t", r#"{"n":1,"mail":"a"}"#);
+    assert_contains(server.fail(2, "stream drop-column t mial --purge-log --yes"), "t has no column mial");
+    assert_eq!(server.records("t").len(), 1);
+    assert_eq!(server.pins("t"), json!({}));
+}
+
+#[test]
 fn a_mistyped_pin_is_removed() {
     let server = TestServer::start(SEAL_AT_ONCE);
     server.seal_each("s", [1]);

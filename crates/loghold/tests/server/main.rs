@@ -51,6 +51,7 @@ mod resume;
 mod retention;
 mod scans;
 mod schema;
+mod schema_recovery;
 mod schema_registry;
 mod schema_values;
 mod search;

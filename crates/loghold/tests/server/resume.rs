@@ -361,7 +361,7 @@ fn a_file_whose_rows_were_given_up_is_neither_skipped_silently_nor_sent() {
 }
 
 #[test]
-fn a_log_that_is_older_than_its_table_keeps_its_files_and_warns_of_others() {
+fn a_log_that_is_older_than_its_table_keeps_its_files_and_refuses_to_resume_others() {
     let mut server = TestServer::start(&format!("--store ./store {SEAL_AT_ONCE}"));
     server.write("a.jsonl", lines(0..2));
     server.write("b.jsonl", lines(2..3));
@@ -373,7 +373,18 @@ fn a_log_that_is_older_than_its_table_keeps_its_files_and_warns_of_others() {
     server.restore("copy");
     server.restart(&format!("{SEAL_AT_ONCE} --take-over"));
     assert_eq!(resume(&server, "a.jsonl"), [0, 2]);
-    assert_contains(server.run("append s b.jsonl --resume").stderr, "files that it no longer tracks");
+    server.write("c.jsonl", lines(3..4));
+    for file in ["b.jsonl", "c.jsonl"] {
+        assert_contains(
+            server.fail(4, &format!("append s {file} --resume")),
+            "has lost which files were loaded",
+        );
+    }
+
+    server.run("append --resume --as-known s b.jsonl");
+    server.run("stream set s load-progress=default");
+    assert_eq!(resume(&server, "a.jsonl b.jsonl c.jsonl"), [1, 3]);
+    assert_eq!(server.column("s", "n"), json!([0, 1, 2, 3]));
 }
 
 #[test]

@@ -160,6 +160,10 @@ impl Shape {
 
         let concerns_column = match pin.choice {
             Choice::Auto if !pin.is_guess() => replaced.is_some() && self.remove_column(&pin.path),
+            // A user's pin has ended, and the guess gives the column its initial type again.
+            _ if pin.is_guess() && replaced.as_ref().is_some_and(|it| !it.is_guess() && !it.is_dropped()) => {
+                self.remove_column(&pin.path)
+            }
             // Without a column, values may still be in JSON, in `_rest` or in `_raw`.
             Choice::Dropped => {
                 let columns = self.columns_dropped_by(pin);

@@ -40,6 +40,31 @@ impl Kind {
     }
 }
 
+impl Pin {
+    /// Merges this guess with a `later` one for the same column, into one that holds the values of both. The order matters
+    /// only for the position, and for guesses with a format.
+    #[must_use]
+    pub fn widened_by(&self, later: &Pin) -> Pin {
+        let (Choice::Type(one), Choice::Type(other)) = (&self.choice, &later.choice) else {
+            return if later.is_untyped() { self.clone() } else { later.clone() };
+        };
+        let kind = match [one.common_with(*other), other.common_with(*one)] {
+            [Kind::Json, _] | [_, Kind::Json] => Kind::Json,
+            [_, common] if common == *other => common,
+            [common, _] => common,
+        };
+        // A table may have either type.
+        let is_promotion = one != other || self.is_promotion() || later.is_promotion();
+        let guess = Some(Guess { is_promotion, ..self.guess.clone().unwrap_or_default() });
+        Pin { path: self.path.clone(), choice: Choice::Type(kind), guess }
+    }
+
+    /// Returns whether this is a user's pin or drop that decides about the column of `declared`, or about one around it.
+    pub fn overrides(&self, declared: &Pin) -> bool {
+        !self.is_guess() && !self.is_auto() && (declared.path.starts_with(&self.path) || self.drops(declared))
+    }
+}
+
 impl Shape {
     /// Returns the promotions that existing columns need to hold the `declared` types. Applying them rewrites the
     /// table.
@@ -91,6 +116,31 @@ fn find_narrow_column<'p>(root: &Node, declared: &'p Pin) -> Option<(&'p [String
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn guesses_merge_to_the_same_type_in_any_order_and_any_number_of_times() {
+        let kinds = [
+            "long",
+            "double",
+            "decimal(18,0)",
+            "decimal(10,2)",
+            "decimal(6,4)",
+            "date",
+            "time",
+            "text",
+            "json",
+        ];
+        let guesses = kinds.map(|kind| Pin::guess("a", Some(kind), None).unwrap());
+        for one in &guesses {
+            assert_eq!(one.widened_by(one), *one);
+            for other in &guesses {
+                let merged = one.widened_by(other);
+                for again in [other.widened_by(one), merged.widened_by(one), one.widened_by(&merged)] {
+                    assert_eq!(again, merged, "{one} and {other}");
+                }
+            }
+        }
+    }
 
     #[test]
     fn two_types_are_promoted_to_one_that_has_the_values_of_both() {

@@ -6,7 +6,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use chunk_store::{Error, Halt, Origin, Store, record_digest};
+use chunk_store::{Error, Halt, ManifestChain, Origin, Store, record_digest};
 use host::{Clock, locked};
 use rtrans::{Moment, Place, Reader, TransId};
 
@@ -173,6 +173,11 @@ impl LiveTables {
     /// Those of [`LiveTables::refresh`].
     pub fn catch_up(&self, log: &Reader) -> Result<(), Error> {
         self.update(&mut locked(&self.store_state), log, false)
+    }
+
+    /// Returns the manifests as of the last refresh.
+    pub fn chain(&self) -> ManifestChain {
+        locked(&self.store_state).tables.chain.clone()
     }
 
     fn update(&self, state: &mut StoreState, log: &Reader, must_poll: bool) -> Result<(), Error> {

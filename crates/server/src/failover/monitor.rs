@@ -10,12 +10,12 @@ use cli::terminal::notes::Notes;
 use streams::{Endpoints, IfClaimed, OwnerStatus, Standby, Task};
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, watch};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep};
 
 use crate::config::HOLD_DIR;
 use crate::config::ServerConfig;
 use crate::config::location::startup_error;
-use crate::failover::probing::{Probes, Reachability, probe, proxy_incompatibility};
+use crate::failover::probing::{LastResponse, Probes, Reachability, probe, proxy_incompatibility};
 use crate::proxy::ProxyRoute;
 use crate::s3::CACHE_DIR;
 use crate::supervisor::TABLES_DIR;
@@ -86,12 +86,16 @@ impl FailoverMonitor {
         let owner = self.standby.lock().await.owner().clone();
         let (sender, mut reachability) = watch::channel(Reachability::Unknown);
         let has_seen_writes = watch::Sender::new(false);
+        let (unanswered_since, mut unanswered) = watch::channel(None);
+        let spare_bytes = watch::Sender::new(self.spare_bytes().await);
         let probes = probe(Probes {
             owner: owner.clone(),
             config: Arc::clone(&self.config),
             local: self.endpoints.clone(),
             route: self.route.clone(),
             reachability: sender.clone(),
+            unanswered_since: unanswered_since.clone(),
+            spare_bytes: spare_bytes.subscribe(),
             has_seen_writes: has_seen_writes.subscribe(),
             bucket_error: self.bucket_error.subscribe(),
         });
@@ -116,21 +120,26 @@ impl FailoverMonitor {
                 }
             }
 
-            let polls_fast = current != Reachability::Reachable && since.elapsed() < FAST_POLL_DURATION;
-            let interval = if polls_fast { POLL_INTERVAL / 4 } else { POLL_INTERVAL };
+            let is_late = unanswered.borrow_and_update().is_some() && current == Reachability::Reachable;
+            let polls_fast =
+                is_late || (current != Reachability::Reachable && since.elapsed() < FAST_POLL_DURATION);
             let mut status = if current == Reachability::Reachable {
                 OwnerStatus::Silent
             } else {
                 self.poll_bucket(Standby::poll_for_handover).await
             };
-            if status == OwnerStatus::Silent && polled_at.is_none_or(|at: Instant| at.elapsed() >= interval) {
+            let is_poll_due = polls_fast || polled_at.is_none_or(|at: Instant| at.elapsed() >= POLL_INTERVAL);
+            if status == OwnerStatus::Silent && is_poll_due {
                 polled_at = Some(Instant::now());
+                let probes = unanswered.borrow().map(LastResponse::unanswered);
+                self.standby.lock().await.set_unanswered(probes);
                 status = self.poll_bucket(Standby::poll).await;
             }
             if status == OwnerStatus::Claimed || self.standby.lock().await.owner().id != owner.id {
                 return Ok(status == OwnerStatus::Claimed);
             }
             has_seen_writes.send_replace(self.standby.lock().await.has_seen_owner_write());
+            spare_bytes.send_replace(self.spare_bytes().await);
 
             if current == Reachability::Unreachable
                 && !is_decided
@@ -150,11 +159,16 @@ impl FailoverMonitor {
                 ));
             }
 
-            drop(
-                timeout(if polls_fast { FAST_POLL_INTERVAL } else { POLL_INTERVAL }, reachability.changed())
-                    .await,
-            );
+            tokio::select! {
+                () = sleep(if polls_fast { FAST_POLL_INTERVAL } else { POLL_INTERVAL }) => {}
+                _ = reachability.changed() => {}
+                _ = unanswered.changed() => {}
+            }
         }
+    }
+
+    async fn spare_bytes(&self) -> Option<u64> {
+        self.with_standby(|standby| Ok(standby.spare_bytes())).await.ok().flatten()
     }
 
     async fn with_standby<T: Send + 'static>(

@@ -1,21 +1,26 @@
 //! A standby's liveness probes of the owner. Their results decide whether the proxy forwards clients or keeps them
 //! waiting.
 
+use std::hash::{BuildHasher, RandomState};
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use streams::{Endpoints, Owner};
+use hyper::header::HeaderValue;
+use streams::{Endpoints, Owner, Unanswered};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::config::ServerConfig;
 use crate::proxy::client::Upstream;
-use crate::proxy::peer::{self, Message};
+use crate::proxy::peer::{self, Message, PROMISE_HEADER};
 use crate::proxy::{OwnerPorts, Port, ProxyRoute};
 
 /// The probe interval. On average, half of it is added to the failover time of a rolling update.
 const PROBE_INTERVAL: Duration = Duration::from_millis(100);
+/// A probe that takes longer counts as unanswered until its response arrives. A lost machine refuses no connection.
+const PROBE_LATENCY_MAX: Duration = Duration::from_millis(200);
 /// The timeout of one probe.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -30,6 +35,19 @@ pub(super) enum Reachability {
     Unknown,
     Reachable,
     Unreachable,
+}
+
+/// The last response of the owner, or the start of the probes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LastResponse {
+    at: Instant,
+    has_promise: bool,
+}
+
+impl LastResponse {
+    pub(super) fn unanswered(self) -> Unanswered {
+        Unanswered { duration: self.at.elapsed(), has_promise: self.has_promise }
+    }
 }
 
 /// Closes all proxy connections to an owner when dropped.
@@ -49,6 +67,10 @@ pub(super) struct Probes {
     pub(super) local: Endpoints,
     pub(super) route: watch::Sender<ProxyRoute>,
     pub(super) reachability: watch::Sender<Reachability>,
+    /// Set while the owner does not respond.
+    pub(super) unanswered_since: watch::Sender<Option<LastResponse>>,
+    /// The disk space of this standby, if it can take over.
+    pub(super) spare_bytes: watch::Receiver<Option<u64>>,
     /// Whether the owner's writes have been seen in this standby's bucket.
     pub(super) has_seen_writes: watch::Receiver<bool>,
     /// The error of the last poll of the bucket, if it failed.
@@ -56,6 +78,41 @@ pub(super) struct Probes {
 }
 
 impl Probes {
+    /// Returns the message for an owner that uses the same store. If responses get lost, it must miss this standby too.
+    fn message(&self, id: u64) -> Option<HeaderValue> {
+        if self.bucket_error.borrow().is_some() {
+            return Message::StandbyFailing.encode(&self.owner);
+        }
+        let spare_bytes = self.spare_bytes.borrow().filter(|_| self.unanswered_since.borrow().is_none())?;
+        Message::StandbyReady { id, spare_bytes }.encode(&self.owner)
+    }
+
+    /// Sends one probe, and updates `last` and `unanswered_since`.
+    async fn send(
+        &self,
+        peer: &Upstream,
+        message: Option<HeaderValue>,
+        last: &mut LastResponse,
+    ) -> io::Result<()> {
+        let publish = |since: Option<LastResponse>| {
+            self.unanswered_since
+                .send_if_modified(|known| std::mem::replace(known, since).is_some() != since.is_some());
+        };
+        let mut response = pin!(timeout(PROBE_TIMEOUT, peer.probe_owner(&self.owner.id, message)));
+        let response = if let Ok(response) = timeout(PROBE_LATENCY_MAX, &mut response).await {
+            response
+        } else {
+            publish(Some(*last));
+            response.await
+        };
+
+        let headers =
+            response.unwrap_or_else(|elapsed| Err(elapsed.into())).inspect_err(|_| publish(Some(*last)))?;
+        *last = LastResponse { at: Instant::now(), has_promise: headers.contains_key(PROMISE_HEADER) };
+        publish(None);
+        Ok(())
+    }
+
     /// Fails unless the owner uses this standby's store. Requests for a copy must not reach the original's owner.
     async fn ensure_same_store(&self, peer: &Upstream) -> io::Result<()> {
         if self.owner.secret.is_some() {
@@ -95,12 +152,11 @@ pub(super) async fn probe(probes: Probes) {
 
     let mut uses_same_store = false;
     let mut certificate_read_at: Option<Instant> = None;
+    let id = RandomState::new().hash_one(0);
+    let mut last_response = LastResponse { at: Instant::now(), has_promise: false };
     loop {
-        let is_failing = probes.bucket_error.borrow().is_some();
-        let message = Message::StandbyFailing.encode(owner).filter(|_| is_failing && uses_same_store);
-        let mut result = timeout(PROBE_TIMEOUT, peer.probe_owner(&owner.id, message))
-            .await
-            .unwrap_or_else(|elapsed| Err(elapsed.into()));
+        let message = probes.message(id).filter(|_| uses_same_store);
+        let mut result = probes.send(peer, message, &mut last_response).await;
         let is_certificate_rejected =
             result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::InvalidData);
         if is_certificate_rejected
@@ -115,7 +171,11 @@ pub(super) async fn probe(probes: Probes) {
         if result.is_ok() && !uses_same_store {
             result = probes.ensure_same_store(peer).await;
             uses_same_store = result.is_ok();
-            interval = if uses_same_store { PROBE_INTERVAL } else { STORE_RETRY_INTERVAL };
+            // The first message follows at once, so that the short timeout applies as soon as clients are served.
+            if uses_same_store {
+                continue;
+            }
+            interval = STORE_RETRY_INTERVAL;
         }
         match (&result, proxy_incompatibility(local, &endpoints)) {
             (Ok(()), None) => drop(route.send_replace(ProxyRoute::Forward(Arc::clone(ports)))),

@@ -9,11 +9,11 @@ use std::time::Duration;
 use kafka_wire::{ErrorCode, KafkaResult, Record, Records};
 use schemas::{DecodeError, Framed, Registry, Role, SchemaId, Variant};
 use sealer::{Envelope, Pin};
-use streams::{CleanupPolicy, DeclareSchema, NamedStream, Target};
+use streams::{CleanupPolicy, DeclareSchema, NamedStream, SchemaProblem, Target, UnknownSchemas};
 use tokio::time::timeout;
 
 use crate::kafka::broker::{Caller, to_kafka_error};
-use crate::kafka::schema_cache::{KnownSchema, Lookup};
+use crate::kafka::schema_cache::{KnownSchema, Lookup, Miss};
 
 /// A table parses no longer JSON, with its frame.
 const RECORD_JSON_BYTES_MAX: usize = (16 << 20) - 8;
@@ -57,7 +57,7 @@ pub(super) struct Decoder<'s> {
     value: Part<'s>,
     used: UsedSchemas,
     /// Why the first value that was not decoded stays as it is.
-    pub(super) first_failure: Option<String>,
+    pub(super) first_failure: Option<(SchemaProblem, String)>,
 }
 
 /// The last key or value. Most batches have one schema for each.
@@ -85,7 +85,8 @@ fn framed<'r>(record: &Record<'r>, role: Role) -> Option<Framed<'r>> {
 }
 
 impl BatchSchemas {
-    /// Looks up the schemas that the records name. Returns `None` if they name none.
+    /// Looks up the schemas that the records name. Returns `None` if they name none. Fails with a retryable error if the
+    /// topic refuses an unknown one.
     pub(super) async fn find(
         caller: &Caller,
         stream: &NamedStream,
@@ -120,6 +121,15 @@ impl BatchSchemas {
             (false, false, true) => OtherRegistry::NotAsked,
         };
         schemas.look_up(caller, &key_ids, other).await?;
+
+        let (refuses_values, refuses_keys) = match stream.settings().unknown_schemas {
+            Some(UnknownSchemas::Accept) => (false, false),
+            Some(UnknownSchemas::Refuse) => (true, has_keys),
+            None => (stream.has_schema_that(|digest| !is_key_digest(digest)), has_keys),
+        };
+        let required =
+            value_ids.iter().filter(|_| refuses_values).chain(key_ids.iter().filter(|_| refuses_keys));
+        schemas.ensure_known(stream, required)?;
 
         let definitions = caller.broker.streams.definitions().map_err(to_kafka_error)?;
         let versions =
@@ -159,12 +169,37 @@ impl BatchSchemas {
                     }
                 }
                 (None, _) => {
-                    Err("it is not registered here, and --schema-registry names no registry that has it"
-                        .to_owned())
+                    let cause =
+                        "it is not registered here, and --schema-registry names no registry that has it";
+                    Err(Miss::unknown(cause.to_owned()))
                 }
             };
             misses += usize::from(lookup.is_err());
             self.by_id.insert(id, lookup);
+        }
+        Ok(())
+    }
+
+    /// A record that is stored without its schema never gets its columns. An id is often unknown only for a while, as
+    /// after a restore, or while another registry lags.
+    fn ensure_known<'i>(
+        &self,
+        stream: &NamedStream,
+        ids: impl Iterator<Item = &'i SchemaId>,
+    ) -> KafkaResult<()> {
+        let refused = stream.refused_schema();
+        for id in ids {
+            match self.by_id.get(id) {
+                Some(Err(Miss { cause, is_unknown: true })) => {
+                    let cause = format!("their schema {id} is unknown: {cause}");
+                    stream.report_schema_problem(SchemaProblem::Refused(id.to_string()), cause.clone());
+                    return Err(ErrorCode::KafkaStorageError.with_message(cause));
+                }
+                _ if refused.as_ref().is_some_and(|refused| *refused == id.to_string()) => {
+                    stream.forget_refused_schema()
+                }
+                _ => {}
+            }
         }
         Ok(())
     }
@@ -214,8 +249,12 @@ impl<'s> Decoder<'s> {
         let is_plain_frame = framed.is_in_header() || matches!(framed.id, SchemaId::Number(_));
         let known = match part.schema {
             Some((_, Ok(known))) => known,
-            Some((_, Err(cause))) if role == Role::Value && !(is_plain_frame && framed.is_like_json()) => {
-                self.first_failure.get_or_insert_with(|| format!("its schema is {}: {cause}", framed.id));
+            Some((_, Err(Miss { cause, is_unknown })))
+                if role == Role::Value && !(is_plain_frame && framed.is_like_json()) =>
+            {
+                let problem = if *is_unknown { SchemaProblem::Unknown } else { SchemaProblem::Mismatch };
+                self.first_failure
+                    .get_or_insert_with(|| (problem, format!("its schema is {}: {cause}", framed.id)));
                 return Ok(false);
             }
             _ => return Ok(false),
@@ -248,7 +287,9 @@ impl<'s> Decoder<'s> {
             Err(DecodeError::TooLarge) if bytes_max < self.record_bytes_max => Err(NoRoom),
             Err(cause) => {
                 let part = if role == Role::Key { "its key does not match" } else { "it does not match" };
-                self.first_failure.get_or_insert_with(|| format!("{part} the schema {}: {cause}", framed.id));
+                self.first_failure.get_or_insert_with(|| {
+                    (SchemaProblem::Mismatch, format!("{part} the schema {}: {cause}", framed.id))
+                });
                 Ok(false)
             }
         }
@@ -259,10 +300,11 @@ impl<'s> Decoder<'s> {
 pub(super) async fn declare(caller: &Caller, stream: &NamedStream, used: UsedSchemas) -> KafkaResult<()> {
     for ((_, digest, variant), known) in used {
         let digest = variant.map_or_else(|| format!("{digest}.key"), |variant| format!("{digest}.{variant}"));
-        if stream.has_schema(&digest) {
+        if !stream.has_schema(&digest) {
+            authorize(caller, &known)?;
+        } else if !stream.postpones_declared_types() {
             continue;
         }
-        authorize(caller, &known)?;
         let columns =
             caller.run_blocking(move |_| variant.map(|variant| guesses(&known, Variant(variant)))).await;
         let change = DeclareSchema { digest: digest.clone(), columns: columns.unwrap_or_default() };

@@ -11,7 +11,9 @@ const RESPONSE_BYTES_MAX: usize = 8 << 20;
 
 #[derive(Debug)]
 pub(super) enum FetchError {
-    /// The registry has responded, and has no such schema that can be used.
+    /// The registry does not have the schema, or not yet.
+    NotFound(&'static str),
+    /// The registry has the schema, but it cannot be used.
     Unusable(String),
     /// A later request may succeed.
     Unavailable(String),
@@ -45,7 +47,7 @@ impl ExternalRegistry<'_> {
         let root = match self.get(&["schemas", kind, &id.to_string()]).await {
             // Registries from before GUIDs lack that route.
             Ok(None) if matches!(id, SchemaId::Guid(_)) => {
-                return Err(FetchError::Unusable("it has no GUIDs".to_owned()));
+                return Err(FetchError::NotFound("it has no GUIDs"));
             }
             response => response?.ok_or_else(wrong_url)?,
         };
@@ -98,7 +100,7 @@ impl ExternalRegistry<'_> {
         match response.status() {
             StatusCode::OK => serde_json::from_slice(&body).map(Some).map_err(|_| wrong_url()),
             StatusCode::NOT_FOUND if code.is_ok_and(|code| NOT_FOUND.contains(&code)) => {
-                Err(FetchError::Unusable("it has no such schema".to_owned()))
+                Err(FetchError::NotFound("it has no such schema"))
             }
             StatusCode::NOT_FOUND => Ok(None),
             status => Err(FetchError::Unavailable(format!("it responds with {status}"))),

@@ -301,13 +301,14 @@ async fn decode(
 
         let mut body = body?;
         body.shrink_to_fit();
-        if let Some(cause) = failure {
+        decoding::declare(caller, stream, used).await?;
+        if let Some((problem, cause)) = failure {
             caller.broker.log_rate_limited(format!(
                 "a record for {} is stored as it was sent: {cause}",
                 stream.name()
             ));
+            stream.report_schema_problem(problem, cause);
         }
-        decoding::declare(caller, stream, used).await?;
         return Ok(body);
     }
 }

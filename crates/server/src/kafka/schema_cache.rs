@@ -29,7 +29,24 @@ const ENTRY_BYTES: usize = 256;
 const MISSING_TTL: Duration = Duration::from_secs(10);
 
 /// A schema, or why values with its id cannot be decoded.
-pub(super) type Lookup = Result<Arc<KnownSchema>, String>;
+pub(super) type Lookup = Result<Arc<KnownSchema>, Miss>;
+
+#[derive(Clone, Debug)]
+pub(super) struct Miss {
+    pub(super) cause: String,
+    /// Whether no registry has the id, which may change.
+    pub(super) is_unknown: bool,
+}
+
+impl Miss {
+    pub(super) fn unknown(cause: String) -> Miss {
+        Miss { cause, is_unknown: true }
+    }
+
+    fn unusable(cause: String) -> Miss {
+        Miss { cause, is_unknown: false }
+    }
+}
 
 #[derive(Debug)]
 pub(super) struct KnownSchema {
@@ -76,7 +93,7 @@ impl SchemaCache {
         }
         Ok(match registry.schema(id).map(|stored| registry.source(&stored)) {
             Some(Ok(source)) => Some(self.compile(key, id, true, source).await?),
-            Some(Err(error)) => Some(Err(error.message)),
+            Some(Err(error)) => Some(Err(Miss::unusable(error.message))),
             None => None,
         })
     }
@@ -116,8 +133,13 @@ impl SchemaCache {
                 let message = format!("the schema {id} cannot be read from {registry}: {cause}");
                 return Err(ErrorCode::KafkaStorageError.with_message(message));
             }
+            (Err(FetchError::NotFound(cause)), _) => {
+                let miss = Miss::unknown(format!("{registry} was asked for it, and {cause}"));
+                return Ok(self.insert(key, Err(miss), 0));
+            }
             (Err(FetchError::Unusable(cause)), _) => {
-                return Ok(self.insert(key, Err(format!("{registry} was asked for it, and {cause}")), 0));
+                let miss = Miss::unusable(format!("{registry} was asked for it, and {cause}"));
+                return Ok(self.insert(key, Err(miss), 0));
             }
         };
 
@@ -137,7 +159,7 @@ impl SchemaCache {
             let digest = blake3::hash(&text).to_hex().chars().take(32).collect();
             let known =
                 Schema::compile(&source).map(|schema| Arc::new(KnownSchema { id, digest, schema, is_own }));
-            Ok((known.map_err(|cause| format!("the schema is invalid: {cause}")), text.len()))
+            Ok((known.map_err(|cause| Miss::unusable(format!("the schema is invalid: {cause}"))), text.len()))
         };
         let (lookup, text_bytes) = blocking(compile).await.map_err(to_kafka_error)?;
         Ok(self.insert(key, lookup, text_bytes))

@@ -186,11 +186,11 @@ impl Upstream {
         Ok(headers)
     }
 
-    /// Probes the peer, and fails unless it is the owner with this claim id.
-    pub(crate) async fn probe_owner(&self, id: &str, message: Option<HeaderValue>) -> io::Result<()> {
-        let is_owner = self.probe(message).await?.get(OWNER_HEADER).is_some_and(|value| value == id);
-        if is_owner {
-            Ok(())
+    /// Probes the peer, and fails unless it is the owner with this claim id. Returns the response headers.
+    pub(crate) async fn probe_owner(&self, id: &str, message: Option<HeaderValue>) -> io::Result<HeaderMap> {
+        let headers = self.probe(message).await?;
+        if headers.get(OWNER_HEADER).is_some_and(|value| value == id) {
+            Ok(headers)
         } else {
             Err(io::Error::other("a different program is listening at that address"))
         }

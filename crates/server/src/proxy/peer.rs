@@ -21,6 +21,9 @@ const CHALLENGE_HEADER: HeaderName = HeaderName::from_static("loghold-challenge"
 const FOUND: HeaderValue = HeaderValue::from_static("found");
 const MISSING: HeaderValue = HeaderValue::from_static("missing");
 
+/// The response header by which an owner promises frequent heartbeats, in case the standby's probes stop.
+pub(crate) const PROMISE_HEADER: HeaderName = HeaderName::from_static("loghold-heartbeats");
+
 /// The timeout for a message whose recipient has to read its store.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -36,6 +39,8 @@ pub(crate) enum Message {
     Failover,
     /// The sender is a standby that cannot reach the bucket, and so cannot take over.
     StandbyFailing,
+    /// The sender is a standby that can take over, and has got a response to its previous probe.
+    StandbyReady { id: u64, spare_bytes: u64 },
 }
 
 impl Message {
@@ -46,6 +51,7 @@ impl Message {
             Message::Challenge(token) => format!("{secret} challenge {token}"),
             Message::Failover => format!("{secret} failover"),
             Message::StandbyFailing => format!("{secret} standby-failing"),
+            Message::StandbyReady { id, spare_bytes } => format!("{secret} standby-ready {id} {spare_bytes}"),
         };
         text.parse().ok()
     }
@@ -57,10 +63,14 @@ impl Message {
         if Sha256::digest(secret.as_bytes()) != Sha256::digest(streams.peer_secret()?.as_bytes()) {
             return None;
         }
-        match text {
-            "failover" => Some(Message::Failover),
-            "standby-failing" => Some(Message::StandbyFailing),
-            _ => Some(Message::Challenge(text.strip_prefix("challenge ")?.to_owned())),
+        match text.split(' ').collect::<Vec<_>>()[..] {
+            ["challenge", token] => Some(Message::Challenge(token.to_owned())),
+            ["failover"] => Some(Message::Failover),
+            ["standby-failing"] => Some(Message::StandbyFailing),
+            ["standby-ready", id, spare_bytes] => {
+                Some(Message::StandbyReady { id: id.parse().ok()?, spare_bytes: spare_bytes.parse().ok()? })
+            }
+            _ => None,
         }
     }
 }

@@ -14,6 +14,15 @@ pub use reasons::{
 /// The future result of a change that has started. It must be awaited.
 pub type Completion<T> = BoxFuture<'static, Result<T, Error>>;
 
+/// A missing or damaged object in the store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Damage {
+    /// The object's name in the store.
+    pub name: String,
+    /// What is wrong with it, and what that means.
+    pub what: String,
+}
+
 /// The reason why a call failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {

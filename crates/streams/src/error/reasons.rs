@@ -180,6 +180,9 @@ pub enum NotOwner {
         /// A description of the server that now owns the namespace.
         owner: String,
     },
+    /// The server has handed the namespace over, because it can accept no appends.
+    #[error("the disk is full, and a standby has space")]
+    DiskFull,
     /// The journal is ahead of the data directory, so the server has fenced itself.
     #[error("the journal in {store} has records that {} lacks: a restart reconciles them", dir.display())]
     BehindJournal {

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use chunk_store::Store;
 use sealer::Depth;
 
-use crate::error::Error;
+use crate::error::{Damage, Error};
 use crate::journal::image::{Extent, ExtentState, JournalPosition, ObjectId};
-use crate::journal::load::{Damage, LoadedJournal, catch_damage, load};
+use crate::journal::load::{LoadedJournal, catch_damage, load};
 use crate::journal::object::{MAGIC, ObjectName, extract_extent};
 use crate::journal::store::{JournalStore, Listing};
 use crate::threads::parallel_map;

@@ -12,6 +12,7 @@ use crate::journal::audit::WrittenCheckpoint;
 use crate::journal::image::{Image, ObjectId};
 use crate::journal::local_position::LocalPosition;
 use crate::journal::progress::RoundProgress;
+use crate::journal::standbys::Standbys;
 use crate::journal::store::JournalStore;
 use crate::log::stream_log::StreamLog;
 use crate::metadata::claim::Ack;
@@ -38,6 +39,7 @@ pub(super) struct JournalContext {
     pub(super) has_threads: OnceLock<()>,
     /// The logs to replicate, by table.
     pub(super) logs: Mutex<BTreeMap<String, Weak<StreamLog>>>,
+    pub(super) standbys: Mutex<Standbys>,
     /// How many numbers this process has allocated for parts (journal objects with bytes of data files).
     pub(super) parts_allocated: AtomicU64,
 }
@@ -46,6 +48,11 @@ impl JournalContext {
     /// The fencing check: fails if the bucket has a later claim. Uses the journal's client with its short timeout.
     pub(super) fn ensure_owner(&self) -> Result<(), Error> {
         self.ownership.ensure_owner_via(&self.store.claims)
+    }
+
+    /// Returns whether a standby may be waiting for the short failover timeout.
+    pub(super) fn misses_standby(&self) -> bool {
+        locked(&self.standbys).is_one_missed(self.clock.monotonic())
     }
 
     /// Allocates a number for a part (a journal object with bytes of data files). Numbers are unique within this claim,

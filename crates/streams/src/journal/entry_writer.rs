@@ -10,10 +10,10 @@ use crate::error::Error;
 use crate::journal::image::{Edit, JournalPosition, ObjectId};
 use crate::journal::local_position::LocalPosition;
 use crate::journal::object::{Entry, ObjectBuilder, ObjectName};
-use crate::journal::{HEARTBEAT_INTERVAL, JournalContext};
+use crate::journal::{HEARTBEAT_INTERVAL, JournalContext, SHORT_HEARTBEAT_INTERVAL};
 
 /// How often the heartbeat thread checks whether a heartbeat is due.
-const HEARTBEAT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+const HEARTBEAT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Heartbeats stop after this many rounds have written an entry and then failed, so that a standby takes over. An
 /// outage writes no entries, so a long upload after it still has heartbeats.
@@ -78,7 +78,8 @@ impl EntryWriter {
     }
 
     /// Starts a thread that writes heartbeats while a request to the bucket is in flight, so that a slow transfer or
-    /// listing does not cause a failover. A server that hangs on its disk sends no requests, and so falls silent.
+    /// listing does not cause a failover. A server that hangs on its disk sends no requests, and so falls silent. It also
+    /// writes them while a standby is missed, because rounds may be too far apart for that.
     pub(super) fn spawn_heartbeats(
         shared: &Arc<JournalContext>,
         writer: &Arc<Mutex<EntryWriter>>,
@@ -88,7 +89,7 @@ impl EntryWriter {
         std::thread::Builder::new().name("heartbeat".to_owned()).spawn(move || {
             while shared.progress.wait(HEARTBEAT_CHECK_INTERVAL, |state| state.stop_reason.clone()).is_none()
             {
-                if shared.store.is_busy() {
+                if shared.store.is_busy() || shared.misses_standby() {
                     locked(&writer).heartbeat();
                 }
             }
@@ -174,8 +175,9 @@ impl EntryWriter {
 
     /// Returns whether an entry has to be written: the last upload failed, or the heartbeat interval has passed.
     pub(super) fn is_heartbeat_due(&self) -> bool {
-        self.pending.is_some()
-            || self.shared.clock.monotonic().saturating_sub(self.last_write_at) >= HEARTBEAT_INTERVAL
+        let interval =
+            if self.shared.misses_standby() { SHORT_HEARTBEAT_INTERVAL } else { HEARTBEAT_INTERVAL };
+        self.pending.is_some() || self.shared.clock.monotonic().saturating_sub(self.last_write_at) >= interval
     }
 
     /// Writes a heartbeat during long operations, so that no standby starts a failover. Errors are ignored, because the

@@ -12,6 +12,7 @@ use crate::journal::image::JournalPosition;
 use crate::journal::lineage::{Lineage, Point};
 use crate::journal::load::{LoadedJournal, owner_id};
 use crate::journal::local_position::LocalPosition;
+use crate::metadata::ballast;
 use crate::metadata::claim::Claims;
 use crate::metadata::dir::{StreamsDir, to_json};
 use crate::metadata::identity::Identity;
@@ -73,7 +74,7 @@ impl LocalHistory {
     }
 
     pub(super) fn save(&self, dir: &StreamsDir) -> Result<(), Error> {
-        Ok(dir.disk().publish_file(Path::new(FILE), &checksum::add(&to_json(self)?))?)
+        Ok(ballast::publish_file(dir.disk(), Path::new(FILE), &checksum::add(&to_json(self)?))?)
     }
 
     /// Returns whether the directory has every change of the journal.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::error::Error;
+use crate::error::{Damage, Error};
 use crate::journal::image::{Edit, Image, JournalPosition, ObjectId};
 use crate::journal::lineage::{Lineage, Point};
 use crate::journal::object::{Checkpoint, Entry, ObjectName};
@@ -37,15 +37,6 @@ pub(crate) struct LoadedJournal {
     pub(super) is_loss_accepted: bool,
     /// Entries that were downloaded for the replay, up to [`CACHED_BYTES_MAX`].
     pub(super) cached_entries: BTreeMap<ObjectId, Bytes>,
-}
-
-/// A missing or damaged object of a journal.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Damage {
-    /// The object's name in the store.
-    pub name: String,
-    /// What is wrong with it, and what that means.
-    pub what: String,
 }
 
 /// The state of a replay.

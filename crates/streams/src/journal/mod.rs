@@ -16,6 +16,7 @@
 //! | [`rounds`], [`progress`] | the threads of the rounds, and their progress for callers that wait for a commit |
 //! | [`audit`], [`checkpoint`] | maintenance, which keeps the journal complete and short |
 //! | [`reconcile`] | what happens to the directory at a start, built on [`load`], [`restore`] and [`staging`] |
+//! | [`standbys`] | the probes of standbys, whose absence makes heartbeats frequent |
 //! | [`last_entry`], [`remote_files`] | watching an owner; fetching old data files after a failover |
 //! | [`check`] | `store check` and `store accept-loss` |
 
@@ -41,6 +42,7 @@ mod restore;
 mod rounds;
 mod staging;
 mod stand_ins;
+pub(crate) mod standbys;
 pub(crate) mod store;
 mod upload;
 
@@ -72,6 +74,12 @@ pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
 
 /// A standby starts a failover after this long without a new journal entry, which is three missed heartbeats.
 pub(crate) const FAILOVER_TIMEOUT: Duration = Duration::from_secs(9);
+
+/// The heartbeat interval of an owner that misses the probes of a standby.
+const SHORT_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(300);
+
+/// The failover timeout of a standby whose probes fail too.
+pub(crate) const SHORT_FAILOVER_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Backpressure for `--ack bucket`: new changes are rejected once replication rounds have failed to commit for this
 /// long.
@@ -166,6 +174,7 @@ impl Journal {
             progress: RoundProgress::new(clock),
             has_threads: OnceLock::new(),
             logs: Mutex::default(),
+            standbys: Mutex::default(),
             parts_allocated: 0.into(),
         });
 
@@ -392,15 +401,35 @@ impl Journal {
         if !self.acks_from_bucket() {
             return Ok(());
         }
-        // A round that ended within `FAILOVER_TIMEOUT` makes a new fencing check unnecessary: each round checks for a
-        // later claim, and a standby waits that long before it takes over.
-        let recent_round =
-            |state: &RoundState| (now.saturating_sub(state.ended_at) < FAILOVER_TIMEOUT).then_some(());
+        // A round within the failover timeout makes a new fencing check unnecessary: each round checks for a later claim,
+        // and a standby waits that long before it takes over.
+        let is_timeout_short = locked(&self.shared.standbys).was_one_missed(now);
+        let recent_round = |state: &RoundState| {
+            let is_recent = if is_timeout_short {
+                now.saturating_sub(state.last_round.start) < SHORT_FAILOVER_TIMEOUT
+            } else {
+                now.saturating_sub(state.last_round.end) < FAILOVER_TIMEOUT
+            };
+            is_recent.then_some(())
+        };
         if self.is_started() && progress.read(recent_round).is_none() {
             progress.request_round();
             self.wait_until(FENCING_CHECK_TIMEOUT, recent_round).await;
         }
         self.shared.ownership.ensure_not_fenced()
+    }
+
+    /// Records the probe of a standby that can take over. Does not block.
+    pub(crate) fn record_probe(&self, id: u64, spare_bytes: u64) {
+        locked(&self.shared.standbys).record_probe(id, spare_bytes, self.shared.clock.monotonic());
+    }
+
+    /// Returns whether there is a standby, and each has disk space for all logs and for `extra_bytes`. Does not block.
+    pub(crate) fn has_standby_with_space(&self, extra_bytes: u64) -> bool {
+        let spare = locked(&self.shared.standbys).spare_bytes(self.shared.clock.monotonic());
+        let logs: u64 = locked(&self.shared.image).data_files().map(|(_, _, file)| file.len).sum();
+        // The margin keeps two servers whose disks the logs fill from taking turns.
+        spare.is_some_and(|spare| spare.saturating_sub(extra_bytes) > logs + logs / 4)
     }
 
     /// Waits until replication has stopped for good, and returns the reason.

@@ -4,6 +4,7 @@
 //! the fencing check afterwards has found no later claim.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
@@ -65,8 +66,10 @@ pub(super) struct RoundState {
     oldest_in_flight_change: Option<Duration>,
     /// When the first round since the last commit started. Backpressure is based on this time.
     pub(super) uncommitted_since: Option<Duration>,
-    /// When the last round that had work ended, whether it committed or failed.
-    pub(super) ended_at: Duration,
+    /// When the last round started.
+    started_at: Duration,
+    /// When the last round that had work started and ended, whether it committed or failed.
+    pub(super) last_round: Range<Duration>,
     /// The error of the last round, if it failed.
     pub(super) round_error: Option<Error>,
     /// The error of the last checkpoint, if it failed.
@@ -172,6 +175,7 @@ impl RoundProgress {
         state.oldest_in_flight_change = state.oldest_in_flight_change.or(changed_at);
         state.uncommitted_since.get_or_insert(now);
         state.started += 1;
+        state.started_at = now;
         state.started
     }
 
@@ -186,7 +190,7 @@ impl RoundProgress {
     pub(super) fn end_round(&self, round: u64, outcome: Result<SkippedTables, Error>) {
         let now = self.clock.monotonic();
         self.update(|state| {
-            state.ended_at = now;
+            state.last_round = state.started_at..now;
             state.round_error = outcome.as_ref().err().cloned();
             match outcome {
                 Ok(skipped) => {

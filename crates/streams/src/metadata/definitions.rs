@@ -6,10 +6,11 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use chunk_store::{Created, checksum};
+use chunk_store::{Created, Store, checksum};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::error::Damage;
 use crate::error::Error;
 use crate::metadata::dir::StreamsDir;
 use crate::metadata::name::object_number;
@@ -46,8 +47,41 @@ pub(crate) struct StoredDefinitions {
     numbers: Vec<u64>,
     /// The newest readable one.
     pub(crate) file: DefinitionFile,
-    /// Whether a newer one is damaged.
-    pub(crate) is_damaged: bool,
+    /// The newer ones, which are damaged.
+    pub(crate) damaged: Vec<Damage>,
+}
+
+impl StoredDefinitions {
+    /// Returns whether an object is damaged, or lost as far as the numbers show: the last two always exist.
+    pub(crate) fn needs_repair(&self) -> bool {
+        !self.damaged.is_empty() || self.lone_number().is_some()
+    }
+
+    fn lone_number(&self) -> Option<u64> {
+        match self.numbers[..] {
+            [number] if number > 1 => Some(number),
+            _ => None,
+        }
+    }
+}
+
+/// Returns the damaged and missing objects with the schemas and views of a store. An owner may be running.
+///
+/// # Errors
+/// Store errors.
+pub fn check_definitions(store: &Store) -> Result<Vec<Damage>, Error> {
+    let mut problems = Vec::new();
+    for namespace in store.place().folders(STORE_FOLDER)? {
+        let metadata_store = MetadataStore { store: store.clone(), namespace };
+        let stored = metadata_store.definitions()?;
+        if let Some(number) = stored.lone_number() {
+            let what = "it is missing, unless the one two numbers earlier is: schemas or views may be lost"
+                .to_owned();
+            problems.push(Damage { name: metadata_store.definitions_name(number + 1), what });
+        }
+        problems.extend(stored.damaged);
+    }
+    Ok(problems)
 }
 
 impl Default for DefinitionFile {
@@ -136,16 +170,16 @@ impl MetadataStore {
     pub(crate) fn definitions(&self) -> Result<StoredDefinitions, Error> {
         let names = self.store.place().list(&format!("{STORE_FOLDER}/{}", self.namespace), "")?;
         let numbers: Vec<u64> = names.iter().filter_map(|name| object_number(name)).collect();
-        let mut is_damaged = false;
+        let mut damaged = Vec::new();
         for name in numbers.iter().rev().map(|number| self.definitions_name(*number)) {
             let Some(bytes) = self.store.place().get(&name, 2 * BYTES_MAX as u64)? else {
                 return Err(Error::unavailable(format!("{name} was replaced while it was read")));
             };
             match DefinitionFile::decode(&bytes) {
-                Ok(file) => return Ok(StoredDefinitions { numbers: numbers.clone(), file, is_damaged }),
+                Ok(file) => return Ok(StoredDefinitions { numbers: numbers.clone(), file, damaged }),
                 Err(MetadataDecodeError::Damaged(reason)) => {
-                    tracing::warn!("{name} in the store is corrupt, and is skipped: {reason}");
-                    is_damaged = true;
+                    damaged
+                        .push(Damage { name, what: format!("its schemas and views are corrupt: {reason}") });
                 }
                 Err(MetadataDecodeError::NewerVersion(version)) => {
                     return Err(
@@ -154,7 +188,7 @@ impl MetadataStore {
                 }
             }
         }
-        Ok(StoredDefinitions { numbers, is_damaged, ..StoredDefinitions::default() })
+        Ok(StoredDefinitions { numbers, damaged, ..StoredDefinitions::default() })
     }
 
     /// Writes the object after `previous`. Returns false if another write has created it first.

@@ -17,7 +17,7 @@ use crate::metadata::diverged::split_name;
 use crate::metadata::identity::{IDENTITY, Identity};
 use crate::metadata::name::{folder_with_id, random_id, table_of};
 use crate::metadata::own_files::{LOG_FILES, SPILL_FILES, STREAM_FILES, foreign_in_stream};
-use crate::metadata::{MetadataDecodeError, StreamMetadata};
+use crate::metadata::{MetadataDecodeError, StreamMetadata, ballast};
 
 pub(crate) const STREAMS: &str = "streams";
 pub(crate) const REMOVED: &str = "removed";
@@ -240,7 +240,7 @@ impl StreamsDir {
     }
 
     pub(crate) fn save_identity(&self, identity: &Identity) -> Result<(), Error> {
-        Ok(self.disk.publish_file(Path::new(IDENTITY), &to_json(identity)?)?)
+        Ok(ballast::publish_file(&self.disk, Path::new(IDENTITY), &to_json(identity)?)?)
     }
 
     /// Returns the metadata of each stream by table, or the reason why it cannot be read.

@@ -5,6 +5,7 @@
 //! timestamp after all updates that its server knew of, so the order is right even if a clock is wrong.
 //! `docs/formats/streams.md` specifies the format.
 
+pub(crate) mod ballast;
 pub(crate) mod claim;
 pub(crate) mod defaults;
 pub(crate) mod definitions;
@@ -17,6 +18,7 @@ pub(crate) mod name;
 pub(crate) mod own_files;
 pub(crate) mod owner;
 pub(crate) mod ownership;
+mod pins;
 pub(crate) mod recovered;
 mod set_aside;
 pub(crate) mod settings;
@@ -26,7 +28,7 @@ pub(crate) mod store;
 use std::collections::{BTreeMap, BTreeSet};
 
 use chunk_store::checksum;
-use sealer::{Pin, Shape};
+use sealer::Pin;
 use serde::{Deserialize, Serialize};
 
 use crate::metadata::deletions::Deletions;
@@ -40,8 +42,11 @@ const VERSION: u32 = 2;
 /// version 2, they would take it for damaged, and replace it with an older copy.
 const VERSION_WITH_PARSING: u32 = 3;
 
-/// The version of stored metadata that has deletions, recovered records, guesses, schemas or start offsets.
+/// The version of stored metadata that has deletions, recovered records, schemas or start offsets.
 const VERSION_WITH_DELETIONS: u32 = 4;
+
+/// The version of stored metadata that has declared types, or one of the [later settings](settings::SINCE_VERSION_5).
+const VERSION_WITH_DECLARED: u32 = 5;
 
 /// How many ids of earlier streams with the same name are kept. Beyond this limit, creation timestamps decide the
 /// order.
@@ -67,8 +72,11 @@ pub(crate) struct StreamMetadata {
     /// The ids of the removed streams that had the same table name, oldest first.
     earlier: Vec<String>,
     pub(crate) is_removed: bool,
-    /// The pins (type overrides), keyed by column path.
+    /// The pins (type overrides) that people have set, keyed by column path.
     pins: BTreeMap<String, Timestamped<Pin>>,
+    /// The types that producers have declared, likewise.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    declared: BTreeMap<String, Timestamped<Pin>>,
     settings: BTreeMap<String, Timestamped<String>>,
     /// The highest record id that an earlier version has erased. Those versions did not list the ids.
     pub(crate) erased_upto: u64,
@@ -76,7 +84,7 @@ pub(crate) struct StreamMetadata {
     pub(crate) deletions: Deletions,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) recovered: Vec<RecoveredRun>,
-    /// The digests of the schemas whose columns are among the pins. The log has decoded records only if there are any.
+    /// The digests of the schemas whose columns are declared. The log has decoded records only if there are any.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) schemas: BTreeSet<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -135,6 +143,7 @@ impl StreamMetadata {
             earlier: Vec::new(),
             is_removed: false,
             pins: BTreeMap::new(),
+            declared: BTreeMap::new(),
             settings: BTreeMap::new(),
             erased_upto: 0,
             deletions: Deletions::default(),
@@ -170,8 +179,8 @@ impl StreamMetadata {
         let bytes = checksum::strip("", bytes)
             .map_err(|_| MetadataDecodeError::Damaged("it does not match its checksum".to_owned()))?;
         let damaged = |error: serde_json::Error| MetadataDecodeError::Damaged(error.to_string());
-        let metadata: StreamMetadata = match serde_json::from_slice(&bytes).map_err(damaged)? {
-            Version { version: Some(VERSION..=VERSION_WITH_DELETIONS) } => {
+        let mut metadata: StreamMetadata = match serde_json::from_slice(&bytes).map_err(damaged)? {
+            Version { version: Some(VERSION..=VERSION_WITH_DECLARED) } => {
                 StreamMetadata { version: VERSION, ..serde_json::from_slice(&bytes).map_err(damaged)? }
             }
             Version { version: Some(newer) } => return Err(MetadataDecodeError::NewerVersion(newer)),
@@ -183,6 +192,7 @@ impl StreamMetadata {
             }
         };
         metadata.validate().map_err(MetadataDecodeError::Damaged)?;
+        metadata.move_guesses_out_of_pins();
         Ok(metadata)
     }
 
@@ -207,13 +217,15 @@ impl StreamMetadata {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let has_later_pins =
-            self.pins.values().filter_map(|entry| entry.value.as_ref()).any(Pin::needs_version_4);
+        let has_later_pins = self.decided().any(Pin::needs_version_4);
+        let has_later_settings = settings::SINCE_VERSION_5.iter().any(|name| self.setting(name).is_some());
         let has_later_keys = !self.deletions.is_empty()
             || !self.recovered.is_empty()
             || !self.schemas.is_empty()
             || self.start_offsets.is_some();
-        let version = if has_later_keys || has_later_pins {
+        let version = if !self.declared.is_empty() || has_later_settings {
+            VERSION_WITH_DECLARED
+        } else if has_later_keys || has_later_pins {
             VERSION_WITH_DELETIONS
         } else if self.has_only_plain_pins() {
             VERSION
@@ -285,9 +297,9 @@ impl StreamMetadata {
         merged.deletions = other.deletions.clone();
         let is_new = |run: &&RecoveredRun| !self.recovered.contains(run);
         merged.recovered.extend(other.recovered.iter().filter(is_new).cloned());
-        take_newer(&mut merged.pins, &other.pins);
         take_newer(&mut merged.settings, &other.settings);
         other.schemas.iter().for_each(|digest| merged.add_schema(digest));
+        merged.merge_pins(other);
         let starts = self.start_offsets.iter().chain(&other.start_offsets);
         merged.start_offsets = starts.max_by_key(|starts| starts.at_ms).cloned();
         merged
@@ -306,6 +318,7 @@ impl StreamMetadata {
         StreamMetadata {
             is_removed: true,
             pins: BTreeMap::new(),
+            declared: BTreeMap::new(),
             settings: BTreeMap::new(),
             erased_upto: 0,
             deletions: Deletions::default(),
@@ -330,60 +343,9 @@ impl StreamMetadata {
         self.settings.insert(name.to_owned(), Timestamped { at_ms, value });
     }
 
-    /// Returns the requested pins (type overrides), oldest first. The sealer may not have applied all of them to the
-    /// table yet.
-    pub(crate) fn pins(&self) -> Vec<Pin> {
-        let mut pins: Vec<&Timestamped<Pin>> = self.pins.values().collect();
-        pins.sort_by_key(|entry| entry.at_ms);
-        pins.into_iter().filter_map(|entry| entry.value.clone()).collect()
-    }
-
-    /// Returns when the column at `path` was pinned as `auto`, if that is its pin.
-    pub(crate) fn auto_since_ms(&self, path: &str) -> Option<u64> {
-        self.pins.get(path).filter(|pin| pin.value.as_ref().is_some_and(Pin::is_auto)).map(|pin| pin.at_ms)
-    }
-
-    pub(crate) fn has_only_plain_pins(&self) -> bool {
-        self.pins.values().filter_map(|entry| entry.value.as_ref()).all(Pin::is_plain)
-    }
-
-    pub(crate) fn pin(&mut self, pin: Pin, now_ms: u64) {
-        let at_ms = self.next_timestamp(now_ms);
-        self.pins.insert(pin.path(), Timestamped { at_ms, value: Some(pin) });
-    }
-
-    /// Withdraws the requested pins (type overrides) that `schema` has not applied, so that the table keeps its current
-    /// types.
-    pub(crate) fn withdraw_pins(&mut self, schema: &Shape, now_ms: u64) {
-        self.withdraw(schema, now_ms, |_, _| true);
-    }
-
-    /// Withdraws the pins (type overrides) of format version 1 that conflict with a pin in the table's `schema`. They
-    /// have no timestamp, so the table wins: the data directory may be a restored backup, and the table is never older
-    /// than that.
-    pub(crate) fn withdraw_undated_pins(&mut self, schema: &Shape, now_ms: u64) {
-        self.withdraw(schema, now_ms, |at_ms, applied| at_ms < TIMESTAMP_MIN_MS && applied.is_some());
-    }
-
-    pub(crate) fn has_undated_pins(&self) -> bool {
-        self.pins.values().any(|entry| entry.at_ms < TIMESTAMP_MIN_MS)
-    }
-
-    fn withdraw(&mut self, schema: &Shape, now_ms: u64, should_withdraw: fn(u64, Option<&Pin>) -> bool) {
-        let at_ms = self.next_timestamp(now_ms);
-        for (path, entry) in &mut self.pins {
-            let applied = schema.pin_at(path);
-            if entry.value.as_ref().is_some_and(|pin| !schema.has_pin(pin))
-                && should_withdraw(entry.at_ms, applied)
-            {
-                *entry = Timestamped { at_ms, value: applied.cloned() };
-            }
-        }
-    }
-
     /// Returns a timestamp after all updates so far, even if the clock is behind.
     pub(crate) fn next_timestamp(&self, now_ms: u64) -> u64 {
-        let pin_times = self.pins.values().map(|pin| pin.at_ms);
+        let pin_times = self.pins.values().chain(self.declared.values()).map(|pin| pin.at_ms);
         let setting_times = self.settings.values().map(|setting| setting.at_ms);
         pin_times
             .chain(setting_times)
@@ -453,8 +415,8 @@ mod tests {
             );
         }
         assert!(matches!(
-            StreamMetadata::decode(br#"{"version":5}"#),
-            Err(MetadataDecodeError::NewerVersion(5))
+            StreamMetadata::decode(br#"{"version":6}"#),
+            Err(MetadataDecodeError::NewerVersion(6))
         ));
     }
 

@@ -1,10 +1,19 @@
 //! `Owner`: the owner of a namespace as other servers see it, and the test that it uses the same store as they do.
 
+use std::time::Duration;
+
 use chunk_store::Store;
 
 use crate::error::Error;
-use crate::metadata::claim::{CLAIMS_FOLDER, Claims, Endpoints, JournalGuarantee, StoredClaim};
+use crate::metadata::claim::{
+    CLAIMS_FOLDER, Claims, Endpoints, JOURNAL_FOLDER, JournalGuarantee, StoredClaim,
+};
 use crate::metadata::name::{parse_namespace, random_id};
+
+const CHALLENGE_PREFIX: &str = "challenge-";
+
+/// S3 reports times in whole seconds.
+const TIME_RESOLUTION: Duration = Duration::from_secs(1);
 
 /// The server that has the latest claim on a namespace. Its methods block on the store.
 #[derive(Clone, Debug)]
@@ -83,6 +92,24 @@ impl Owner {
         self.claims.store.place().put(&path, id.clone().into())?;
         Ok(Challenge { token: format!("{namespace}/{id}"), store: self.claims.store.clone(), path })
     }
+
+    /// Returns how long no claim and no journal entry has been written, or `None` if the store reports no times. This uses
+    /// only the store's clock: the time of a new challenge is the present.
+    pub(crate) fn silence(&self) -> Result<Option<Duration>, Error> {
+        let Claims { store, namespace, .. } = &self.claims;
+        let challenge = self.challenge(namespace)?;
+        let own_name = challenge.path.rsplit('/').next().unwrap_or_default().to_owned();
+        let claims = store.place().list_dated(&format!("{CLAIMS_FOLDER}/{namespace}"));
+        challenge.remove();
+
+        let mut objects = claims?;
+        let now = objects.iter().find(|(name, _)| *name == own_name).and_then(|(_, time)| *time);
+        objects.retain(|(name, _)| !name.starts_with(CHALLENGE_PREFIX));
+        objects.extend(store.place().list_dated(&format!("{JOURNAL_FOLDER}/{namespace}"))?);
+        let times: Option<Vec<_>> = objects.into_iter().map(|(_, time)| time).collect();
+        let newest = times.into_iter().flatten().max();
+        Ok(now.zip(newest).and_then(|(now, newest)| now.duration_since(newest + TIME_RESOLUTION).ok()))
+    }
 }
 
 impl Challenge {
@@ -102,5 +129,5 @@ impl Challenge {
 }
 
 fn challenge_path(namespace: &str, id: &str) -> String {
-    format!("{CLAIMS_FOLDER}/{namespace}/challenge-{id}")
+    format!("{CLAIMS_FOLDER}/{namespace}/{CHALLENGE_PREFIX}{id}")
 }

@@ -17,6 +17,14 @@ const SEAL_AFTER: &str = "seal-after";
 pub(crate) const PARTITIONS: &str = "partitions";
 pub(crate) const CLEANUP_POLICY: &str = "cleanup-policy";
 const BATCH_BYTES: &str = "batch-bytes";
+const UNKNOWN_SCHEMAS: &str = "unknown-schemas";
+
+/// A recovery sets it to [`LOST`], and an operator resets it.
+pub(crate) const LOAD_PROGRESS: &str = "load-progress";
+pub(crate) const LOST: &str = "lost";
+
+/// The settings that need version 5 of the metadata. An earlier program would take them for damage.
+pub(super) const SINCE_VERSION_5: [&str; 2] = [UNKNOWN_SCHEMAS, LOAD_PROGRESS];
 
 /// An internal setting that remembers the retention limit which `--expire NAME=…` once gave this stream. Users cannot
 /// set it.
@@ -52,6 +60,8 @@ pub struct EffectiveSettings {
     pub cleanup: CleanupPolicy,
     /// The size limit for a Kafka record batch, if the stream has one.
     pub batch_bytes_max: Option<u64>,
+    /// What happens to a Kafka record whose schema id is unknown. By default it is refused if the topic has decoded others.
+    pub unknown_schemas: Option<UnknownSchemas>,
     /// The settings formatted for display. Kafka-only settings are included only if the stream has set them.
     pub views: Vec<SettingView>,
     /// If retention is suspended because a per-stream `--expire` option has gone missing, the limit which that option
@@ -91,6 +101,25 @@ impl CleanupPolicy {
     }
 }
 
+/// What happens to a Kafka record whose schema id is unknown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UnknownSchemas {
+    /// The producer gets a retryable error.
+    Refuse,
+    /// The record is stored undecoded, and raises no condition.
+    Accept,
+}
+
+impl UnknownSchemas {
+    fn parse(text: &str) -> Result<UnknownSchemas, String> {
+        match text {
+            "refuse" => Ok(UnknownSchemas::Refuse),
+            "accept" => Ok(UnknownSchemas::Accept),
+            _ => Err("expected refuse or accept".to_owned()),
+        }
+    }
+}
+
 /// A setting formatted for display.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SettingView {
@@ -119,7 +148,8 @@ pub enum SettingSource {
 
 impl Setting {
     /// The names of all settings.
-    pub const NAMES: [&str; 6] = [EXPIRE, KEEP, SEAL_AFTER, PARTITIONS, CLEANUP_POLICY, BATCH_BYTES];
+    pub const NAMES: [&str; 8] =
+        [EXPIRE, KEEP, SEAL_AFTER, PARTITIONS, CLEANUP_POLICY, BATCH_BYTES, UNKNOWN_SCHEMAS, LOAD_PROGRESS];
 
     /// Parses a setting. Several limits are separated by commas, and `default` resets the setting.
     ///
@@ -170,6 +200,9 @@ pub(crate) fn validate_setting(name: &str, text: &str) -> Result<(), String> {
         PARTITIONS => parse_partitions(text).map(drop),
         CLEANUP_POLICY => CleanupPolicy::parse(text).map(drop),
         BATCH_BYTES => parse_bytes(text).map(drop),
+        UNKNOWN_SCHEMAS => UnknownSchemas::parse(text).map(drop),
+        LOAD_PROGRESS if text == LOST => Ok(()),
+        LOAD_PROGRESS => Err(format!("expected {LOST} or {DEFAULT}")),
         _ => Err("this version of Loghold does not support it".to_owned()),
     }
 }
@@ -254,7 +287,7 @@ impl EffectiveSettings {
         }
         let seal_after_text = show_duration(seal_after).replace(" 00s", "").replace(" 00m", "");
         let mut views = vec![expire_view, keep_view, view_of(metadata, SEAL_AFTER, seal_after_text)];
-        for name in [PARTITIONS, CLEANUP_POLICY, BATCH_BYTES] {
+        for name in [PARTITIONS, CLEANUP_POLICY, BATCH_BYTES, UNKNOWN_SCHEMAS] {
             if metadata.setting(name).is_some() {
                 views.push(view_of(metadata, name, String::new()));
             }
@@ -273,6 +306,7 @@ impl EffectiveSettings {
             partitions: parse_stored(metadata, PARTITIONS, parse_partitions).unwrap_or(1),
             cleanup,
             batch_bytes_max: parse_stored(metadata, BATCH_BYTES, parse_bytes),
+            unknown_schemas: parse_stored(metadata, UNKNOWN_SCHEMAS, UnknownSchemas::parse),
             views,
             missing_limit: missing_limit.map(str::to_owned),
         }

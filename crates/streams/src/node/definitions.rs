@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 
 use host::locked;
 
-use crate::error::Error;
+use crate::error::{Damage, Error};
 use crate::metadata::definitions::{DefinitionEdit, DefinitionMap};
 use crate::metadata::dir::StreamsDir;
 use crate::node::Node;
@@ -63,6 +63,14 @@ impl Node {
         self.edit_definitions(|_| ((), Vec::new()))
     }
 
+    /// Compares the two copies again, so that a lost or damaged object in the store is written anew.
+    pub(crate) fn audit_definitions(&self) -> Result<(), Error> {
+        if self.definitions.current().is_ok_and(|current| !current.is_empty()) {
+            self.definitions.invalidate();
+        }
+        self.synchronize_definitions()
+    }
+
     /// Stores the edits that `edit` returns for the newest definitions. It may be called several times.
     pub(crate) fn edit_definitions<T>(
         &self,
@@ -72,13 +80,16 @@ impl Node {
         let local = self.dir.definitions()?;
         for _ in 0..ATTEMPTS_MAX {
             let stored = self.metadata_store.definitions()?;
+            for Damage { name, what } in &stored.damaged {
+                tracing::warn!("{name} in the store is skipped, because {what}");
+            }
             let mut file = stored.file.clone();
             if let Some(local) = &local {
                 file.merge(local);
             }
             let (response, edits) = edit(&file.to_map());
             file.apply(edits, self.now_ms())?;
-            if file != stored.file || (stored.is_damaged && !file.is_empty()) {
+            if file != stored.file || (stored.needs_repair() && !file.is_empty()) {
                 self.ownership.ensure_owner()?;
                 // The write may take effect although it fails.
                 self.definitions.invalidate();

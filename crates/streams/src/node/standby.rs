@@ -11,14 +11,19 @@ use crate::journal::image::JournalPosition;
 use crate::journal::last_entry::find_last_entry;
 use crate::journal::local_position::LocalPosition;
 use crate::journal::object::ObjectName;
+use crate::journal::standbys::PROMISE_DURATION;
 use crate::journal::store::JournalStore;
-use crate::journal::{FAILOVER_TIMEOUT, HEARTBEAT_INTERVAL, reconcile};
+use crate::journal::{FAILOVER_TIMEOUT, HEARTBEAT_INTERVAL, SHORT_FAILOVER_TIMEOUT, reconcile};
 use crate::metadata::claim::{Ack, Claims, Endpoints, JournalGuarantee, StoredClaim};
 use crate::metadata::dir::StreamsDir;
 use crate::metadata::identity::Identity;
 use crate::metadata::owner::Owner;
 use crate::metadata::ownership::{self, ClaimState, IfClaimed, Ownership};
 use crate::node::NodeConfig;
+use crate::node::disk_space::store_space;
+
+/// The short failover timeout also takes this many polls. So it grows if the bucket is slow, or this process was stalled.
+const SHORT_TIMEOUT_POLLS: u32 = 8;
 
 /// A server that waits to take over a namespace. It holds the lock on its directory. Its methods block on the bucket.
 #[derive(Debug)]
@@ -42,6 +47,20 @@ pub struct Standby {
     claims_listed_at: Duration,
     /// Whether a journal entry or the claim of the owner has appeared in the bucket while this standby was watching.
     has_seen_owner_write: bool,
+    unanswered: Option<Unanswered>,
+    /// The polls since `silent_since` during which the owner's probes have failed too.
+    unanswered_polls: u32,
+    /// How long the owner had been silent before `silent_since`. `None` until that is needed.
+    earlier_silence: Option<Duration>,
+}
+
+/// The probes of an owner that does not respond to them.
+#[derive(Clone, Copy, Debug)]
+pub struct Unanswered {
+    /// The time since the last response, or since the first probe.
+    pub duration: Duration,
+    /// Whether the last response has promised frequent heartbeats: see [`Streams::record_standby_probe`](crate::Streams::record_standby_probe).
+    pub has_promise: bool,
 }
 
 /// The role in which a server starts.
@@ -125,6 +144,9 @@ impl Standby {
             listed_during_silence: false,
             claims_listed_at: clock.monotonic(),
             has_seen_owner_write: false,
+            unanswered: None,
+            unanswered_polls: 0,
+            earlier_silence: None,
         })))
     }
 
@@ -141,6 +163,18 @@ impl Standby {
     /// Returns whether the owner has been seen writing to this bucket. Does not block.
     pub fn has_seen_owner_write(&self) -> bool {
         self.has_seen_owner_write
+    }
+
+    /// Tells the following polls whether the owner responds to probes. Does not block.
+    pub fn set_unanswered(&mut self, unanswered: Option<Unanswered>) {
+        self.unanswered = unanswered;
+    }
+
+    /// Returns the disk space that this server has for appends, or `None` if it cannot replace an owner with `--ack bucket`.
+    pub fn spare_bytes(&self) -> Option<u64> {
+        self.config.journal.filter(|settings| settings.ack == Ack::Bucket)?;
+        let space = self.dir.space().map(|space| store_space(space, 0));
+        Some(space.filter(|space| !space.is_low).map_or(0, |space| space.spare))
     }
 
     /// Returns whether the owner keeps a journal and publishes its endpoints. Older versions of Loghold do neither.
@@ -181,6 +215,31 @@ impl Standby {
     fn restart_timeout(&mut self) {
         self.silent_since = self.clock.monotonic();
         self.listed_during_silence = false;
+        self.unanswered_polls = 0;
+        self.earlier_silence = Some(Duration::ZERO);
+    }
+
+    /// Counts a poll, and returns whether an owner that does not respond to probes has been silent for long enough.
+    fn is_short_timeout_over(&mut self, silence: Duration) -> bool {
+        let Some(Unanswered { duration, has_promise }) = self.unanswered else {
+            self.unanswered_polls = 0;
+            return false;
+        };
+        self.unanswered_polls = self.unanswered_polls.saturating_add(1);
+
+        let is_long_enough = (has_promise && duration < PROMISE_DURATION)
+            || self.earlier_silence() + silence >= FAILOVER_TIMEOUT;
+        is_long_enough
+            && silence.min(duration) >= SHORT_FAILOVER_TIMEOUT
+            && self.unanswered_polls >= SHORT_TIMEOUT_POLLS
+    }
+
+    /// Measures it once. If that fails, only the silence that this standby has seen counts.
+    fn earlier_silence(&mut self) -> Duration {
+        *self.earlier_silence.get_or_insert_with(|| {
+            let total = self.owner.silence().ok().flatten().unwrap_or_default();
+            total.saturating_sub(self.clock.monotonic().saturating_sub(self.silent_since))
+        })
     }
 
     fn try_poll(&mut self) -> Result<OwnerStatus, Error> {
@@ -199,7 +258,8 @@ impl Standby {
         // Probing for the next entry numbers finds nothing if a checkpoint has already deleted those entries. Only
         // listing the journal then finds the newer ones, so list once after a missed heartbeat, and always before a
         // failover.
-        let is_timed_out = silence >= FAILOVER_TIMEOUT;
+        let is_timed_out =
+            silence >= FAILOVER_TIMEOUT || (end == previous_end && self.is_short_timeout_over(silence));
         let should_list =
             is_timed_out || (silence > HEARTBEAT_INTERVAL * 3 / 2 && !self.listed_during_silence);
         if end == previous_end && should_list && self.owner_allows_failover() {

@@ -14,6 +14,7 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use chunk_store::ManifestChain;
 use chunk_store::{Role, register};
 use host::locked;
 use rtrans::{Reader, TransId};
@@ -377,6 +378,15 @@ impl Output {
         self.source().ensure_current()?;
         let (tables, log) = self.tables()?;
         tables.live.refresh(&log)
+    }
+
+    /// Like [`Output::refresh`]. Returns the manifests if all of them were read just now, so that none can be outdated.
+    pub(crate) fn refresh_and_share(&self) -> Result<Option<ManifestChain>, sealer::Error> {
+        self.source().ensure_current()?;
+        let (tables, log) = self.tables()?;
+        let is_first_read = tables.live.chain().last().is_none();
+        tables.live.refresh(&log)?;
+        Ok(is_first_read.then(|| tables.live.chain()))
     }
 
     /// Returns what is cached about the dataset besides its rows, such as its chunks and its first unsealed record.

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
-use crate::error::Error;
+use crate::error::{Error, NotOwner};
 use crate::journal::Journal;
 use crate::metadata::owner::{Challenge, Owner};
 use crate::metadata::ownership::fenced;
@@ -15,6 +15,13 @@ use crate::task::blocking;
 /// How often and for how long a server that is told of a failover tries to read the claims, before it believes that.
 const FENCING_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 const FENCING_CHECK_ATTEMPTS: usize = 3;
+
+/// How long the disk must be full before the owner yields to a standby. Trimming may end that sooner.
+const FULL_DISK_SECONDS: u32 = 10;
+
+/// How long, and how often, an owner that has yielded looks for its successor's claim.
+const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(10);
+const SUCCESSOR_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 impl Streams {
     pub(crate) fn journal(&self) -> Option<&Journal> {
@@ -103,6 +110,42 @@ impl Streams {
             Some(journal) if journal.acks_from_bucket() => journal.wait_until_stopped().await,
             _ => std::future::pending().await,
         }
+    }
+
+    /// Records the probe of a standby that can take over, and has `spare_bytes` of disk space. Returns true as a promise:
+    /// if its probes stop, heartbeats become so frequent that it may use the short failover timeout. Does not block.
+    pub fn record_standby_probe(&self, id: u64, spare_bytes: u64) -> bool {
+        let journal = self.journal().filter(|journal| journal.acks_from_bucket());
+        journal.inspect(|journal| journal.record_probe(id, spare_bytes)).is_some()
+    }
+
+    /// Waits until the disk has been full for some time, while a standby has space to accept appends.
+    pub async fn wait_until_due_to_yield(&self) {
+        let mut full_seconds = 0;
+        loop {
+            sleep(Duration::from_secs(1)).await;
+            let (Ok(node), Some(journal)) = (self.node(), self.journal()) else { continue };
+            full_seconds = if node.disk_space.is_full() { full_seconds + 1 } else { 0 };
+            if full_seconds >= FULL_DISK_SECONDS && journal.has_standby_with_space(node.defaults().keep_free)
+            {
+                return;
+            }
+        }
+    }
+
+    /// After a handover, waits until a standby has taken over, so that a restart does not claim the namespace again.
+    pub async fn wait_for_successor(&self) -> Error {
+        let is_fenced = || {
+            let streams = self.clone();
+            blocking(move || streams.journal().map_or(Ok(()), Journal::ensure_owner))
+        };
+        let _restarts_anyway = timeout(SUCCESSOR_TIMEOUT, async {
+            while !matches!(is_fenced().await, Err(Error::NotOwner(_))) {
+                sleep(SUCCESSOR_POLL_INTERVAL).await;
+            }
+        })
+        .await;
+        NotOwner::DiskFull.into()
     }
 
     /// Replicates the last changes and writes a handover, so that a standby can take over at once. Blocks on the

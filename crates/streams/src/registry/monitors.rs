@@ -11,6 +11,7 @@ use tokio::time::sleep;
 
 use crate::error::Error;
 use crate::journal::Journal;
+use crate::metadata::ballast;
 use crate::registry::startup::metadata_from_store;
 use crate::registry::{Registry, Streams, UnreadableStream};
 use crate::task::blocking;
@@ -20,6 +21,9 @@ const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How often the fencing check runs.
 const FENCING_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How often the store's schemas and views are compared with the directory's.
+const DEFINITIONS_AUDIT_INTERVAL: Duration = Duration::from_mins(1);
 
 /// The longest interval between two checks for expired consumer groups.
 const GROUP_CHECK_INTERVAL_MAX: Duration = Duration::from_mins(10);
@@ -40,7 +44,32 @@ pub(super) async fn sweep_snapshots(objects: Objects) {
 }
 
 pub(super) async fn monitor_node(registry: Weak<Registry>) {
-    tokio::join!(monitor_disk_space(&registry), monitor_store(&registry), monitor_groups(&registry));
+    tokio::join!(
+        monitor_disk_space(&registry),
+        monitor_store(&registry),
+        monitor_groups(&registry),
+        monitor_definitions(&registry),
+        reserve_ballast(&registry)
+    );
+}
+
+/// Reserves the space for the next start, as soon as there is some.
+async fn reserve_ballast(registry: &Weak<Registry>) {
+    while let Some(streams) = registry.upgrade().map(Streams).filter(|streams| streams.journal().is_some()) {
+        let reserve = move || Ok::<_, Error>(ballast::reserve(streams.node()?.dir.disk())?);
+        if blocking(reserve).await.is_ok_and(|is_whole| is_whole) {
+            return;
+        }
+        sleep(FENCING_CHECK_INTERVAL).await;
+    }
+}
+
+async fn monitor_definitions(registry: &Weak<Registry>) {
+    loop {
+        sleep(DEFINITIONS_AUDIT_INTERVAL).await;
+        let Some(streams) = registry.upgrade().map(Streams) else { return };
+        drop(chunk_store::spawn_store_work(move || streams.audit_definitions()).await);
+    }
 }
 
 /// Updates the free disk space. Wakes the keepers (compactors) when the store's disk runs short of space or recovers,
@@ -102,6 +131,12 @@ async fn monitor_store(registry: &Weak<Registry>) {
 }
 
 impl Streams {
+    /// Writes the schemas and views again if the store has lost or damaged them. Blocks on the store. After a failure, each
+    /// poll of the store tries again.
+    pub fn audit_definitions(&self) {
+        let _retried_at_next_poll = self.node().and_then(|node| node.audit_definitions());
+    }
+
     /// Updates the free disk space, and checks that the data directory is still mounted.
     pub(crate) fn check_disk_space(&self) {
         let Ok(node) = self.node() else { return };

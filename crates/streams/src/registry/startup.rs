@@ -90,7 +90,9 @@ impl Streams {
         }
         match is_store_reachable.then(|| node.synchronize_definitions()) {
             // Values would be stored without their columns while their schemas are unknown.
-            Some(Err(error)) if is_taking_over => return Err(error),
+            Some(Err(error)) if is_taking_over || node.config.if_claimed == IfClaimed::Elected => {
+                return Err(error);
+            }
             _retried_at_next_poll => {}
         }
 

@@ -1,9 +1,16 @@
 //! Declares the types of new columns, for a producer that knows them, such as the reader of a Parquet file.
 
+use std::time::Duration;
+
+use quantity::show_bytes;
 use sealer::{Dataset, Declared, Pin, Shape};
 
 use crate::error::Error;
 use crate::stream::NamedStream;
+use crate::stream::schema_health::Postponed;
+
+/// How long a rewrite for declared types waits after it was cancelled, or has met a damaged file.
+const REWRITE_RETRY_INTERVAL: Duration = Duration::from_mins(5);
 
 /// Reports the state of columns, and changes nothing. The response also has their [excerpt](Shape::excerpt).
 #[derive(Clone, Debug)]
@@ -97,6 +104,12 @@ impl NamedStream {
         self.state.metadata().schemas.contains(digest)
     }
 
+    /// Returns whether the table lacks declared types, because their rewrite was stopped. Each schema must then be declared
+    /// again before its records are appended, which fails if it needs them. Does not block.
+    pub fn postpones_declared_types(&self) -> bool {
+        self.state.schema_health.is_postponing()
+    }
+
     /// Returns whether any schema was declared whose digest `matches`. Does not block.
     pub fn has_schema_that(&self, matches: impl Fn(&str) -> bool) -> bool {
         self.state.metadata().schemas.iter().any(|digest| matches(digest))
@@ -110,6 +123,7 @@ impl NamedStream {
         schema: Option<&str>,
     ) -> Result<Vec<DeclaredColumn>, Error> {
         let NamedStream { state, output, .. } = self;
+        self.resume_declared_types();
         let table = self.table_with_records()?;
         let has_records = table.is_some();
         let empty = Shape::empty();
@@ -119,7 +133,9 @@ impl NamedStream {
 
         // As before any rewrite, sealing preserves the field ids that engines have seen.
         let has_chunks = table.as_ref().is_some_and(|table| !table.chunks().is_empty());
-        if has_chunks && !promotions(&state.metadata().pins()).is_empty() {
+        let sealed_bytes = table.as_ref().map_or(0, |table| table.sealed_bytes());
+        if has_chunks && !promotions(&self.requested_pins()).is_empty() {
+            self.ensure_promotion_can_run(sealed_bytes)?;
             self.prepare_sealing()?;
             output.seal_now()?;
         }
@@ -127,18 +143,22 @@ impl NamedStream {
         let mut columns = Vec::new();
         let mut has_new_pins = false;
         state.update_metadata(|metadata, now_ms| {
-            let requested = metadata.pins();
+            let requested = state.planned_pins(metadata);
             let mut pins = pins.to_vec();
             shape.position_guesses(&requested, &mut pins);
             columns = DeclaredColumn::all(shape, &requested, pins);
-            let new = columns
-                .iter()
-                .filter(|column| column.state == Declared::New)
-                .map(|column| column.pin.clone());
-            for pin in new.chain(promotions(&requested)) {
-                metadata.pin(pin, now_ms);
-                has_new_pins = true;
+            for DeclaredColumn { pin, state, .. } in &columns {
+                // A person's pin only hides the type of a schema.
+                let is_hidden =
+                    || schema.is_some() && metadata.decided().any(|decided| decided.overrides(pin));
+                if *state == Declared::New || is_hidden() {
+                    metadata.declare(pin, now_ms);
+                }
             }
+            for promotion in promotions(&requested) {
+                metadata.declare(&promotion, now_ms);
+            }
+            has_new_pins = state.planned_pins(metadata) != requested;
             schema.inspect(|digest| metadata.add_schema(digest));
         })?;
 
@@ -150,12 +170,70 @@ impl NamedStream {
                 tracing::debug!(stream = state.name, %error, "the declared columns are not in the table yet");
             }
         }
+        // The rewrite may have been stopped meanwhile.
+        if state.schema_health.is_postponing() && !promotions(&self.requested_pins()).is_empty() {
+            self.ensure_promotion_can_run(sealed_bytes)?;
+        }
         Ok(columns)
+    }
+
+    /// A producer whose values would stay NULL has to retry.
+    fn ensure_promotion_can_run(&self, table_bytes: u64) -> Result<(), Error> {
+        let health = &self.state.schema_health;
+        let reason = match (health.postponed(), self.ensure_space_for_rewrite(table_bytes)) {
+            (_, Err(Error::DiskFull { needed, free, .. })) => {
+                format!(
+                    "it takes {}, and the store's disk has only {} to spare",
+                    show_bytes(needed),
+                    show_bytes(free)
+                )
+            }
+            (Some(postponed), _) => postponed.reason,
+            (None, space) => {
+                health.set_blocked(None);
+                return space;
+            }
+        };
+        health.set_blocked(Some((self.state.node.clock.monotonic(), reason.clone())));
+        Err(Error::unavailable(format!(
+            "a new schema needs a rewrite of the table {}: {reason}",
+            self.name()
+        )))
+    }
+
+    /// After a rewrite was stopped, takes the declared types that need it out of the sealer's plan.
+    pub(super) fn postpone_declared_types(&self, table: &Shape, reason: &str) {
+        let state = &self.state;
+        let mut pins = state.metadata().pins();
+        pins.retain(|pin| pin.is_guess() && table.is_rewritten_by(pin));
+
+        let delay = if self.has_space_for_rewrite() { REWRITE_RETRY_INTERVAL } else { Duration::ZERO };
+        let until = state.node.clock.monotonic() + delay;
+        state.set_postponed((!pins.is_empty()).then(|| Postponed { pins, reason: reason.to_owned(), until }));
+    }
+
+    /// Puts postponed types back into the plan, once their rewrite may succeed or a person has overridden them.
+    pub(super) fn resume_declared_types(&self) {
+        let state = &self.state;
+        let Some(postponed) = state.schema_health.postponed() else { return };
+        let is_overridden = !state.metadata().pins().iter().any(|pin| postponed.pins.contains(pin));
+        if is_overridden || (state.node.clock.monotonic() >= postponed.until && self.has_space_for_rewrite())
+        {
+            state.set_postponed(None);
+            state.schema_health.set_blocked(None);
+            self.output.wake();
+        }
+    }
+
+    fn has_space_for_rewrite(&self) -> bool {
+        self.state.node.spare_store_bytes().is_none_or(|free| free >= self.output.sealed_bytes())
     }
 
     fn apply_declared_pins(&self) -> Result<(), Error> {
         self.prepare_sealing()?;
-        self.output.seal()?;
+        let sealed = self.output.seal();
+        self.roll_back_failed_pins(sealed.as_ref().err());
+        sealed?;
         self.output.refresh()?;
         Ok(())
     }

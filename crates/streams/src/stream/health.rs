@@ -183,6 +183,7 @@ impl NamedStream {
             all.push(failing(error.to_string()));
         }
         all.extend(conditions);
+        all.extend(self.schema_conditions());
         if let Some(limit) = &state.settings().missing_limit {
             all.push(ConditionKind::RetentionSuspended.with_message(format!(
                 "retention is suspended for {name}: its own limit has gone missing, and the default for all \

@@ -10,6 +10,7 @@ pub(crate) mod named;
 mod pinning;
 pub(crate) mod recovery;
 mod rows;
+pub(crate) mod schema_health;
 pub(crate) mod settings;
 pub(crate) mod stats;
 pub(crate) mod table;

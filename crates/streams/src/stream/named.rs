@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use host::locked;
 use sealer::{
-    Columns, Cut, Expiry, Filter, Finality, Late, Layout, Numbering, PinGuard, Plan, Retain, Store, Table,
-    Upkeep, last_bounds,
+    Columns, Cut, Expiry, Filter, Finality, Late, Layout, Numbering, Pin, PinGuard, Plan, Retain, Store,
+    Table, Upkeep, last_bounds,
 };
 
 use crate::error::{Error, Superseded};
@@ -26,6 +26,7 @@ use crate::stream::deletion::dead_files::DeadFiles;
 use crate::stream::deletion::requests::{ErasureRequest, Erasures};
 use crate::stream::pinning::PinControl;
 use crate::stream::recovery::alignment::IdAlignment;
+use crate::stream::schema_health::{Postponed, SchemaHealth};
 use crate::stream::topics::offsets::CommitLocks;
 use crate::stream::topics::readers::ActiveReaders;
 use crate::stream::topics::topic::PartitionState;
@@ -71,6 +72,7 @@ pub(crate) struct NamedState {
     pub(super) dead_files: DeadFiles,
     pub(super) alignment: IdAlignment,
     pub(super) pin_control: Arc<PinControl>,
+    pub(super) schema_health: SchemaHealth,
     pub(crate) crash_guard: Arc<CrashLoopGuard>,
     pub(super) partitions: PartitionState,
     pub(super) readers: Mutex<ActiveReaders>,
@@ -93,6 +95,7 @@ impl NamedState {
             erasures: Erasures::new(&node.dir, &table),
             dead_files: DeadFiles::default(),
             pin_control: Arc::new(PinControl::new(node)),
+            schema_health: SchemaHealth::default(),
             crash_guard: Arc::new(CrashLoopGuard::load(&node.dir, &table, &metadata.name)),
             node: Arc::clone(node),
             opened_ms: node.now_ms(),
@@ -119,6 +122,21 @@ impl NamedState {
     /// Returns the current stream metadata. Does not block.
     pub(crate) fn metadata(&self) -> Arc<StreamMetadata> {
         Arc::clone(&locked(&self.current).metadata)
+    }
+
+    /// Returns the pins of `metadata` that the sealer applies now. Does not block.
+    pub(super) fn planned_pins(&self, metadata: &StreamMetadata) -> Vec<Pin> {
+        let mut pins = metadata.pins();
+        if let Some(postponed) = self.schema_health.postponed() {
+            pins.retain(|pin| !postponed.pins.contains(pin));
+        }
+        pins
+    }
+
+    /// Takes declared types out of the sealer's plan, or puts them back.
+    pub(super) fn set_postponed(&self, postponed: Option<Postponed>) {
+        self.schema_health.set_postponed(postponed);
+        self.revision.fetch_add(1, Ordering::Release);
     }
 
     /// Returns the effective settings. Does not block.
@@ -341,7 +359,8 @@ impl NamedState {
 impl PlanSource for NamedState {
     fn plan(&self) -> Result<Plan, sealer::Error> {
         let file = format!("{RECORDS}.parquet");
-        let columns = Columns::auto_after(&self.metadata().pins(), &self.deletions().past_drops());
+        let columns =
+            Columns::auto_after(&self.planned_pins(&self.metadata()), &self.deletions().past_drops());
         Ok(Plan {
             dataset: self.name.clone(),
             store: self.table_store().url().to_owned(),

@@ -81,6 +81,16 @@ impl NamedStream {
         if pin.is_auto() && !self.known_pins(table).iter().any(|known| known.path() == path) {
             return Err(Error::Invalid(format!("{name} has no pin of {path}, and has not dropped it")));
         }
+        let metadata = self.state.metadata();
+        if pin.is_auto()
+            && !metadata.schemas.is_empty()
+            && metadata.decision_at(&path).is_none()
+            && metadata.guess_at(&path).is_some()
+        {
+            return Err(Error::Invalid(format!(
+                "{path} has no pin, but the type that a schema has declared: to override that, pin another type"
+            )));
+        }
         Ok(pin)
     }
 
@@ -135,16 +145,7 @@ impl NamedStream {
         }
 
         if table.shape().is_some_and(|schema| schema.is_rewritten_by(&pin)) {
-            let needed = table.sealed_bytes();
-            let dead = state.dead_files.bytes().unwrap_or(0);
-            if state.node.spare_store_bytes().is_some_and(|free| free < needed && needed <= free + dead) {
-                output.delete_dead_files()?;
-            }
-            if let Some(free) = state.node.spare_store_bytes()
-                && free < needed
-            {
-                return Err(Error::DiskFull { stream: state.name.clone(), needed, free });
-            }
+            self.ensure_space_for_rewrite(table.sealed_bytes())?;
             // Query engines have already seen the Iceberg field ids of the unsealed records' columns. Sealing those
             // records before the rewrite preserves the ids.
             if !table.chunks().is_empty() && !self.pending_pins()?.contains(&pin) {
@@ -165,6 +166,9 @@ impl NamedStream {
                     range,
                 });
             }
+            if pin.is_auto() && metadata.decision_at(&pin.path()).is_none() {
+                metadata.remove_guess(&pin.path(), now_ms);
+            }
             metadata.pin(pin.clone(), now_ms);
         })?;
         output.wake();
@@ -173,7 +177,8 @@ impl NamedStream {
         // anything.
         let sealed = output.seal();
         self.roll_back_failed_pins(sealed.as_ref().err());
-        if !state.metadata().pins().iter().any(|kept| kept.path() == pin.path() && *kept == pin) {
+        let metadata = state.metadata();
+        if !state.planned_pins(&metadata).iter().chain(metadata.decided()).any(|kept| *kept == pin) {
             let reason = locked(&state.pin_control.last_rollback_reason).clone();
             return Err(Error::PinRolledBack { reason });
         }
@@ -191,6 +196,19 @@ impl NamedStream {
         self.adopt_drops_of(output.outlook().as_ref().and_then(|outlook| outlook.dataset.shape()))?;
         output.wake_keeper();
         Ok(())
+    }
+
+    /// Fails unless the store has space for a second copy of a table of `needed` bytes. Deletes dead files if that helps.
+    pub(super) fn ensure_space_for_rewrite(&self, needed: u64) -> Result<(), Error> {
+        let NamedStream { state, output, .. } = self;
+        let dead = state.dead_files.bytes().unwrap_or(0);
+        if state.node.spare_store_bytes().is_some_and(|free| free < needed && needed <= free + dead) {
+            output.delete_dead_files()?;
+        }
+        match state.node.spare_store_bytes() {
+            Some(free) if free < needed => Err(Error::DiskFull { stream: state.name.clone(), needed, free }),
+            _ => Ok(()),
+        }
     }
 
     /// Adds `pins` to a stream that has never had a record. Columns that are already pinned keep their type.
@@ -217,7 +235,7 @@ impl NamedStream {
             self.roll_back_pins()?;
         }
         // A pin whose rewrite completed before the abort stays in the metadata, and is not reported as cancelled.
-        let kept = state.metadata().pins();
+        let kept = self.requested_pins();
         Ok(before.into_iter().filter(|pin| !kept.contains(pin)).collect())
     }
 
@@ -264,6 +282,10 @@ impl NamedStream {
                 tracing::warn!(stream = state.name, "a pin was rolled back: {reason}");
             }
 
+            if let Some(schema) = &schema {
+                self.postpone_declared_types(schema, &reason);
+            }
+
             *locked(&state.pin_control.last_rollback_reason) = reason;
             *locked(&state.pin_control.abort) = None;
             output.wake();
@@ -285,13 +307,12 @@ impl NamedStream {
 
     /// Returns the requested pins that a table with `schema` does not have yet. Does not block.
     pub fn pins_missing_in(&self, schema: &Shape) -> Vec<Pin> {
-        let pins = self.state.metadata().pins();
-        pins.into_iter().filter(|pin| !schema.has_pin(pin)).collect()
+        self.requested_pins().into_iter().filter(|pin| !schema.has_pin(pin)).collect()
     }
 
-    /// Returns the pins that were requested for the stream.
+    /// Returns the pins that were requested for the stream, without declared types that have to wait.
     pub fn requested_pins(&self) -> Vec<Pin> {
-        self.state.metadata().pins()
+        self.state.planned_pins(&self.state.metadata())
     }
 
     fn pending_pins(&self) -> Result<Vec<Pin>, Error> {

@@ -124,6 +124,7 @@ impl NamedStream {
         if self.state.pin_control.is_aborted() {
             self.roll_back_pins()?;
         }
+        self.resume_declared_types();
         self.align_if_due()
     }
 

@@ -6,6 +6,7 @@ use rtrans::{SourceKey, SourceLabel, SourceProgress, SourceSpan, Sources, TransI
 
 use crate::error::{Completion, Error};
 use crate::metadata::dir::ChangeScope;
+use crate::metadata::settings::LOAD_PROGRESS;
 use crate::stream::{NamedStream, Stream};
 use crate::write::{Change, Preconditions, WritePermit};
 
@@ -23,6 +24,8 @@ pub struct SourceList {
     pub sources: Vec<(SourceKey, SourceProgress, Option<FileLabel>)>,
     /// Whether the stream may have records of sources beyond those that are listed.
     pub is_incomplete: bool,
+    /// Whether a recovery has lost the progress of any number of files, and no operator has dealt with that yet.
+    pub is_progress_lost: bool,
 }
 
 /// Where a source's file is, and what its client knows about it.
@@ -77,6 +80,7 @@ fn list_sources(stream: &NamedStream) -> Result<SourceList, Error> {
     Ok(SourceList {
         sources: sources.oldest_first().into_iter().map(entry).collect(),
         is_incomplete: sources.is_incomplete() || is_damaged,
+        is_progress_lost: stream.state.metadata().setting(LOAD_PROGRESS).is_some(),
     })
 }
 

@@ -10,7 +10,7 @@ use sealer::{Scratch, Store};
 use super::*;
 use crate::journal::object::ObjectName;
 use crate::metadata::defaults::tests::test_defaults;
-use crate::{Append, NodeConfig, OwnerStatus, Standby, StartRole, Streams, Target};
+use crate::{Append, NodeConfig, OwnerStatus, Standby, StartRole, Streams, Target, Unanswered};
 
 /// One server's client of the bucket.
 #[derive(Debug)]
@@ -95,11 +95,30 @@ impl World {
         owner
     }
 
-    /// Runs `step` once a second, and returns whether a healthy standby takes over within `seconds`.
-    fn fails_over_within(&self, seconds: u64, step: impl Fn()) -> bool {
+    fn standby(&self) -> Box<Standby> {
         let dir = open_dir(&SimDisk::new(9)).unwrap();
         let role = Standby::choose_role_in(dir, &config(&self.client()), &self.time.clock());
-        let Ok(StartRole::Standby(mut standby)) = role else { panic!("{role:?}") };
+        let Ok(StartRole::Standby(standby)) = role else { panic!("{role:?}") };
+        standby
+    }
+
+    /// Runs `step` ten times a second while a standby's probes fail, and returns after how many it takes over.
+    fn steps_to_failover(&self, has_promise: bool, step: impl Fn(u64)) -> Option<u64> {
+        let mut standby = self.standby();
+        (1..300).find(|steps| {
+            self.time.advance(Duration::from_millis(100));
+            step(*steps);
+            standby.set_unanswered(Some(Unanswered {
+                duration: Duration::from_millis(100 * steps),
+                has_promise,
+            }));
+            standby.poll().unwrap() == OwnerStatus::Claimed
+        })
+    }
+
+    /// Runs `step` once a second, and returns whether a healthy standby takes over within `seconds`.
+    fn fails_over_within(&self, seconds: u64, step: impl Fn()) -> bool {
+        let mut standby = self.standby();
         (0..seconds).any(|_| {
             self.time.advance(Duration::from_secs(1));
             step();
@@ -173,6 +192,39 @@ fn a_long_upload_after_a_short_outage_has_heartbeats() {
     assert!(!world.fails_over_within(5, || owner.fail_round()));
     *locked(&owner.client.denied) = None;
     assert!(!world.fails_over_within(20, || owner.journal().heartbeat()));
+}
+
+#[test]
+fn only_a_promise_of_frequent_heartbeats_shortens_the_timeout() {
+    for (has_promise, steps) in [(true, 16), (false, 91)] {
+        let world = World::new();
+        world.start(&SimDisk::new(1)).unwrap().append("first").unwrap();
+        assert_eq!(world.steps_to_failover(has_promise, |_| {}), Some(steps));
+    }
+}
+
+#[test]
+fn a_broken_link_causes_no_failover_even_if_another_standby_still_probes() {
+    let world = World::new();
+    let owner = world.start(&SimDisk::new(1)).unwrap();
+    assert!(owner.streams.record_standby_probe(1, 0));
+    let failover = world.steps_to_failover(true, |_| {
+        owner.streams.record_standby_probe(2, 0);
+        owner.journal().heartbeat();
+    });
+    assert_eq!(failover, None);
+    assert!(!owner.journal().shared.misses_standby(), "heartbeats stay frequent, which costs money");
+}
+
+#[test]
+fn a_standby_that_was_stalled_watches_before_it_takes_over() {
+    let world = World::new();
+    world.start(&SimDisk::new(1)).unwrap().append("first").unwrap();
+    let mut standby = world.standby();
+    standby.poll().unwrap();
+    world.time.advance(Duration::from_secs(3));
+    standby.set_unanswered(Some(Unanswered { duration: Duration::from_secs(3), has_promise: true }));
+    assert_eq!((1..20).find(|_| standby.poll().unwrap() == OwnerStatus::Claimed), Some(8));
 }
 
 /// Returns a former owner's disk, which has the only copy of record 1 and lacks record 2.

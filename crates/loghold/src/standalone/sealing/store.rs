@@ -96,9 +96,11 @@ fn check(url: &str, endpoints: &[String], depth: Depth, settings: &Settings) -> 
         |store: &_| audit(store, depth, &mut |done, total| meter.show(done, Some(total), String::new));
     let mut found = audit_store(&store)?;
     let mut journal_damage = Vec::new();
+    let mut definitions_damage = Vec::new();
     // A URL without manifests may be a server's `--store` root, with one folder per table. Check each of those tables.
     if found.manifests == 0 {
         journal_damage = streams::check_journals(&store, depth)?;
+        definitions_damage = streams::check_definitions(&store)?;
         for folder in streams::folders_of_tables(&store)? {
             let table = audit_store(&store.below(&folder))?;
             found.manifests += table.manifests;
@@ -113,8 +115,15 @@ fn check(url: &str, endpoints: &[String], depth: Depth, settings: &Settings) -> 
     }
     drop(meter);
 
-    let hint = if journal_damage.is_empty() { DAMAGE_HINT } else { JOURNAL_HINT };
-    let in_journals = journal_damage.into_iter().map(|Damage { name, what }| ProblemReport { name, what });
+    let hint = match (&journal_damage[..], &definitions_damage[..]) {
+        ([], []) => DAMAGE_HINT,
+        ([], _) => DEFINITIONS_HINT,
+        _ => JOURNAL_HINT,
+    };
+    let of_servers = journal_damage
+        .into_iter()
+        .chain(definitions_damage)
+        .map(|Damage { name, what }| ProblemReport { name, what });
     let in_tables =
         found.problems.into_iter().map(|problem| ProblemReport { name: problem.name, what: problem.what });
     let report = CheckReport {
@@ -126,7 +135,7 @@ fn check(url: &str, endpoints: &[String], depth: Depth, settings: &Settings) -> 
         chunks: found.chunks,
         files: found.files,
         bytes: found.bytes,
-        problems: in_journals.chain(in_tables).collect(),
+        problems: of_servers.chain(in_tables).collect(),
     };
 
     let exit = print_rows(settings.format, &CHECK_HEADINGS, std::slice::from_ref(&report), |report| {
@@ -160,6 +169,10 @@ const JOURNAL_HINT: &str = "restore these objects from a backup of the store, if
                             again within a minute, and corrupt objects once it has read them back. \
                             Otherwise start a server: it reports which streams have lost records, and how \
                             to accept the loss";
+
+const DEFINITIONS_HINT: &str = "a running owner, or a server started on the last owner's directory, writes the \
+                                schemas and views again within a minute. Otherwise restore the object from a \
+                                backup of the store, or register and create again what is missing";
 
 const DAMAGE_HINT: &str = "restore missing and corrupt objects from a backup of the store. Otherwise \
                            accept the loss with `loghold stream accept-loss NAME` for a stream, or with \

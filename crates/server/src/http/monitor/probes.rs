@@ -9,6 +9,7 @@ use data_manager::AwayDir;
 use data_manager::status::DataDirStatus;
 use host::locked;
 use http_server::FORWARDED;
+use hyper::header::HeaderValue;
 use hyper::{Response, StatusCode};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -19,7 +20,7 @@ use crate::http::response::{Problem, text};
 use crate::http::routing::context::RequestContext;
 use crate::http::routing::parameters::{BoolParam, is_on};
 use crate::proxy::client::OWNER_HEADER;
-use crate::proxy::peer::{Message, respond_to_challenge};
+use crate::proxy::peer::{Message, PROMISE_HEADER, respond_to_challenge};
 
 /// The health conditions that fail readiness, because they affect all clients or all producers. A single failing table
 /// does not, because the other tables can still be read.
@@ -40,6 +41,12 @@ pub(crate) async fn live(call: RequestContext, _: ProbeParams) -> Result<Respons
         }
         Some(Message::Failover) => drop(tokio::spawn(streams.clone().on_failover_notice())),
         Some(Message::StandbyFailing) => *locked(&call.api.server.standby_failed_at) = Some(Instant::now()),
+        Some(Message::StandbyReady { id, spare_bytes }) => {
+            let promises = streams.record_standby_probe(id, spare_bytes);
+            response
+                .headers_mut()
+                .extend(promises.then_some((PROMISE_HEADER, HeaderValue::from_static("1"))));
+        }
         None => {}
     }
     // A standby marks its liveness probes as forwarded. Respond with the owner id, so that it can tell whether it has

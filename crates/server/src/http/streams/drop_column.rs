@@ -44,6 +44,17 @@ pub(crate) async fn drop_column(
     let effect = table.shape().unwrap_or(&Shape::empty()).effect_of_drop(&pin);
 
     let purges_log = is_on(purge_log.as_ref());
+    // With a mistyped name, the consumers would lose their records for nothing.
+    let is_pinned = || {
+        let applied = table.shape().map(Shape::pins).unwrap_or_default();
+        stream.requested_pins().iter().chain(applied).any(|known| pin.drops(known) && !known.is_auto())
+    };
+    if purges_log && !effect.has_column && !is_pinned() {
+        let problem = Problem::invalid(format!("{name} has no column {path}, so its log is not purged"));
+        return Err(
+            problem.hint("check the name; for a key without a column, drop it first, and then purge the log")
+        );
+    }
     if !is_on(dry_run.as_ref()) {
         if !is_on(yes.as_ref()) {
             let detail = format!("this would permanently remove the values of {path} from {name}");

@@ -28,6 +28,10 @@ pub(crate) struct SettingsParams {
     cleanup_policy: Option<String>,
     /// The largest batch that a Kafka producer may send, or `default`
     batch_bytes: Option<String>,
+    /// What happens to a Kafka record whose schema id is unknown: `refuse`, `accept`, or `default`
+    unknown_schemas: Option<String>,
+    /// `default` lets loads resume again after a recovery has set it to `lost`
+    load_progress: Option<String>,
     /// Confirm settings that delete rows
     yes: Option<BoolParam>,
     /// Count the rows that would be removed, and change nothing
@@ -49,6 +53,8 @@ pub(crate) async fn update(call: RequestContext, params: SettingsParams) -> Resu
         ("partitions", params.partitions),
         ("cleanup-policy", params.cleanup_policy),
         ("batch-bytes", params.batch_bytes),
+        ("unknown-schemas", params.unknown_schemas),
+        ("load-progress", params.load_progress),
     ];
     let in_query = in_query.into_iter().filter_map(|(name, text)| Some(Setting::parse(name, &text?)));
     let settings = in_query.chain(parse_body(&body)?).collect::<Result<_, _>>().map_err(Problem::invalid)?;

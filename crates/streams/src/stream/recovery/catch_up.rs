@@ -13,7 +13,7 @@ use sealer::{Envelope, Stamp};
 use crate::error::Error;
 use crate::id_set::IdSet;
 use crate::metadata::name::SEALER;
-use crate::metadata::settings::CleanupPolicy;
+use crate::metadata::settings::{CleanupPolicy, LOAD_PROGRESS, LOST};
 use crate::stream::recovery::history::{Prefix, TableHistory};
 use crate::stream::{NamedStream, rows};
 
@@ -49,8 +49,10 @@ impl NamedStream {
             return Ok(origin.continue_with(store, head, log.reader(), table.end)?);
         }
         let timeline = refill_timeline(log.reader(), &head.chunk);
-        origin.continue_after_catch_up(store, head, log.reader(), timeline)?;
         // The table does not know which files its rows came from.
+        self.state
+            .update_metadata(|metadata, now_ms| metadata.set(LOAD_PROGRESS, Some(LOST.to_owned()), now_ms))?;
+        origin.continue_after_catch_up(store, head, log.reader(), timeline)?;
         log.adopt_sources(Vec::new(), true)?;
 
         let first = self.first_to_refill(log, table, prefix)?;

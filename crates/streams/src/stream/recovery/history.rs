@@ -30,7 +30,11 @@ pub(super) struct Prefix {
 
 impl TableHistory {
     pub(super) fn read(store: &Store) -> Result<TableHistory, Error> {
-        let mut chain = ManifestChain::of(store);
+        TableHistory::read_after(ManifestChain::of(store))
+    }
+
+    /// Reads only the manifests that `chain` lacks.
+    pub(super) fn read_after(mut chain: ManifestChain) -> Result<TableHistory, Error> {
         chain.refresh()?;
         let origin = Origin::of(&mut chain)?;
         origin.ensure_complete()?;

@@ -30,7 +30,8 @@ impl NamedStream {
         self.withdraw_undated_pins()?;
 
         // The records of a lost timeline would look like those of another log.
-        if matches!(output.refresh(), Err(sealer::Error::Halted(Halt::LogDiffers { .. }))) {
+        let refreshed = output.refresh_and_share();
+        if matches!(refreshed, Err(sealer::Error::Halted(Halt::LogDiffers { .. }))) {
             self.rejoin_table()?;
         }
         if !state.metadata().has_only_plain_pins()
@@ -40,7 +41,10 @@ impl NamedStream {
         }
 
         output.without_sealer(|| {
-            let table = TableHistory::read(&state.table_store())?;
+            let table = match refreshed {
+                Ok(Some(chain)) => TableHistory::read_after(chain)?,
+                _ => TableHistory::read(&state.table_store())?,
+            };
             let log = self.reader()?;
             let divergence = self.find_divergence(&log, &table)?;
             let would_reuse_ids = state.deletions().last_id() >= log.next_id().get();

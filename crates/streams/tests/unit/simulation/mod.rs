@@ -17,9 +17,10 @@ use operator::{Harm, Operator, Survivor};
 
 fn seeds(count: u64) -> std::ops::Range<u64> {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
+    let first = number("LOGHOLD_PROVE_SEED").unwrap_or(0);
     match number("LOGHOLD_SEED") {
         Some(seed) => seed..seed + 1,
-        None => 0..number("LOGHOLD_SEEDS").unwrap_or(count),
+        None => first..first + number("LOGHOLD_SEEDS").unwrap_or(count),
     }
 }
 

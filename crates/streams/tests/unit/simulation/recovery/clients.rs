@@ -4,6 +4,7 @@ use rtrans::SourceKey;
 use sealer::{Envelope, Stamp};
 
 use super::run::Run;
+use super::schemas::fee;
 use crate::{Append, BatchSequence, BodyFormat, LoadMode, SourcePart};
 
 /// A Kafka producer can retry only its last five batches.
@@ -11,6 +12,9 @@ const REQUESTS_MAX: usize = 5;
 
 /// Few enough that both sides of a divergence often write the same key.
 const KEYS: u64 = 6;
+
+/// What precedes an Avro value with the schema id 1.
+const FRAME: &str = "\0\0\0\0\x01";
 
 #[derive(Clone, Copy, Debug)]
 enum Kind {
@@ -41,6 +45,9 @@ impl Run {
         let uids: Vec<_> = (0..=self.random.below(3)).map(|index| self.uids + 1 + index).collect();
         self.uids += uids.len() as u64;
         for uid in &uids {
+            if self.setup.has_schemas && matches!(self.clients[client].kind, Kind::Producer(_)) {
+                self.model.scales.insert(*uid, self.scale);
+            }
             if let Kind::Producer(partition) = self.clients[client].kind
                 && self.setup.is_compacted
             {
@@ -125,6 +132,7 @@ impl Run {
         };
         let keys: Vec<_> = uids.iter().filter_map(|uid| self.model.keys.get(uid)).collect();
         println!("    request {request} of client {client}, {kind:?}: uids {uids:?}, keys {keys:?}");
+        self.declare_schemas_of(uids);
         self.change(append).expect("the request is rejected");
         self.model.current.acknowledged.extend(uids);
         uids.clone()
@@ -135,11 +143,18 @@ impl Run {
         let partition = (self.setup.partitions > 1).then_some(partition);
         let mut body = Vec::new();
         for uid in uids {
-            let json = value(*uid);
+            let json = value(*uid, self.model.scales.get(uid).copied());
+            let [sent, decoded] = [&uid.to_string(), &json].map(|payload| format!("{FRAME}{payload}"));
             let header = uid.to_string();
             let mut envelope = Envelope::default();
             envelope.key = self.model.keys.get(uid).map(String::as_bytes);
             envelope.value = (envelope.key.is_none() || !uid.is_multiple_of(4)).then_some(json.as_bytes());
+            // Only a compacted topic gets decoded values back from its table.
+            if self.setup.has_schemas && self.setup.is_compacted && envelope.value.is_some() {
+                envelope.value = Some(sent.as_bytes());
+                envelope.decoded_value = Some(decoded.as_bytes());
+                envelope.keeps_sent_value = true;
+            }
             envelope.headers.push((b"uid", Some(header.as_bytes())));
             envelope.stamp = partition.map(|partition| Stamp { partition, count: 0 });
             let mut record = Vec::new();
@@ -153,10 +168,11 @@ impl Run {
 }
 
 fn lines(uids: &[u64], key: String) -> Append {
-    let values: Vec<_> = uids.iter().copied().map(value).collect();
+    let values: Vec<_> = uids.iter().map(|uid| value(*uid, None)).collect();
     Append { format: BodyFormat::Lines, key: Some(key), ..Append::new(values.join("\n")) }
 }
 
-fn value(uid: u64) -> String {
-    format!(r#"{{"uid":{uid},"secret":"hush"}}"#)
+fn value(uid: u64, scale: Option<usize>) -> String {
+    let fee = scale.map(|scale| format!(r#","fee":{}"#, fee(scale))).unwrap_or_default();
+    format!(r#"{{"uid":{uid},"secret":"hush"{fee}}}"#)
 }

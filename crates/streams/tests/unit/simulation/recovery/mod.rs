@@ -8,6 +8,7 @@ mod definitions;
 mod model;
 mod readers;
 mod run;
+mod schemas;
 mod starts;
 mod view;
 
@@ -25,6 +26,8 @@ struct Setup {
     ack: Option<Ack>,
     partitions: u32,
     is_compacted: bool,
+    /// Whether Kafka clients use schemas, and delete records.
+    has_schemas: bool,
 }
 
 impl Setup {
@@ -57,5 +60,6 @@ fn simulate(ack: Option<Ack>) {
 fn simulate_seed(seed: u64, ack: Option<Ack>) {
     println!("LOGHOLD_SEED={seed}");
     let partitions = if seed.is_multiple_of(2) { 1 } else { 3 };
-    run::Run::new(seed, Setup { ack, partitions, is_compacted: seed % 3 == 2 }).run(60);
+    run::Run::new(seed, Setup { ack, partitions, is_compacted: seed % 3 == 2, has_schemas: seed % 4 < 2 })
+        .run(60);
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Setup;
+use super::schemas::fee;
 use super::view::{Records, View};
 
 /// What one data directory knows.
@@ -37,6 +38,10 @@ pub(super) struct Model {
     /// Whether each row must have its secret, or must lack it. Without an entry, both are right.
     pub(super) secrets: BTreeMap<u64, bool>,
     pub(super) is_secret_dropped: bool,
+    /// The records that a Kafka client has deleted from any log.
+    pub(super) deleted: BTreeSet<u64>,
+    /// The scale of the column `fee` in each record that has a schema.
+    pub(super) scales: BTreeMap<u64, usize>,
     /// The key of each record of a compacted topic.
     pub(super) keys: BTreeMap<u64, String>,
 }
@@ -52,7 +57,8 @@ impl Model {
         for uid in view.table.keys() {
             assert!(before.table.contains_key(uid) || sent.contains(uid), "uid {uid} has appeared");
         }
-        let trimmed_before = if self.erasable.is_empty() { 0 } else { view.first_in_log };
+        let trimmed_before =
+            if self.erasable.is_empty() && self.deleted.is_empty() { 0 } else { view.first_in_log };
         self.assert_readable(&before.log, trimmed_before, &view);
         self.check_invariants(setup, view);
     }
@@ -130,7 +136,23 @@ impl Model {
                 self.durable.insert(*uid, row.clone());
             }
         }
+        self.assert_exact_fees(&view);
+        self.assert_event_order(&view);
         self.current.view = view;
+    }
+
+    fn assert_exact_fees(&self, view: &View) {
+        for (uid, row) in &view.table {
+            let expected = self.scales.get(uid).filter(|_| !row.is_tombstone).map(|scale| fee(*scale));
+            assert_eq!(view.fees.get(uid), expected.as_ref(), "uid {uid} has another fee");
+        }
+    }
+
+    /// A view of the latest rows orders them by their append time, and then by their id. Uids are sent in order.
+    fn assert_event_order(&self, view: &View) {
+        let sent_once = view.table.iter().filter(|(uid, _)| !self.resent.contains(uid));
+        let order: Vec<_> = sent_once.map(|(uid, row)| (&view.times[uid], row.id, uid)).collect();
+        assert!(order.is_sorted(), "a view would take an older row for the latest: {order:?}");
     }
 
     fn assert_kept(&self, rows: &Records, view: &View) {
@@ -144,7 +166,8 @@ impl Model {
 
     fn assert_readable(&self, records: &Records, trimmed_before: u64, view: &View) {
         for (uid, record) in records {
-            let may_lack = record.id < trimmed_before || self.erasable.contains(uid);
+            let may_lack =
+                record.id < trimmed_before || self.erasable.contains(uid) || self.deleted.contains(uid);
             assert!(may_lack || view.log.contains_key(uid), "the log has lost uid {uid}: {record:?}");
         }
     }

@@ -58,7 +58,9 @@ impl Run {
         for reader in READERS {
             let ahead = self.ahead_of(reader);
             for uid in current.view.table.keys().filter(|uid| !self.received.contains(&(reader, **uid))) {
-                let may_skip = self.model.erasable.contains(uid) || current.before_readers.contains(uid);
+                let may_skip = [&self.model.erasable, &self.model.deleted, &current.before_readers]
+                    .iter()
+                    .any(|it| it.contains(uid));
                 assert!(may_skip || ahead.contains(uid), "the {reader:?} skips uid {uid}");
             }
         }
@@ -72,6 +74,10 @@ impl Run {
     }
 
     pub(super) fn assert_no_false_lag(&self) {
+        // The view lacks the deleted records, which only Kafka clients skip.
+        if !self.model.deleted.is_empty() {
+            return;
+        }
         for reader in READERS.into_iter().filter(|reader| self.ahead_of(*reader).is_empty()) {
             assert_eq!(self.status(reader).lag, 0, "the {reader:?} lags, but has nothing to read");
         }

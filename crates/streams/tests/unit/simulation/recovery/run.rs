@@ -16,7 +16,8 @@ use super::{NAME, Setup};
 use crate::simulation::bucket::Bucket;
 use crate::simulation::machine::{Machine, SEAL_AFTER, TASKS, World, run_task_step};
 use crate::{
-    AcceptLoss, Change, ConditionKind, Create, DefinitionMap, Erase, Error, IfClaimed, NamedStream, Setting,
+    AcceptLoss, Change, ConditionKind, Create, DefinitionMap, DeleteRecords, Erase, Error, IfClaimed,
+    NamedStream, Setting,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +32,9 @@ enum Operation {
     Maintain,
     Erase,
     DropOrAuto,
+    Evolve,
+    PinOrAuto,
+    DeleteRecords,
     LoseChunks,
     /// The next start is interrupted once more.
     Interrupt,
@@ -41,7 +45,7 @@ enum Operation {
     Restore,
 }
 
-const WEIGHTS: [(Operation, usize); 16] = [
+const WEIGHTS: [(Operation, usize); 19] = [
     (Operation::Append, 10),
     (Operation::Retry, 5),
     (Operation::Read, 4),
@@ -51,6 +55,9 @@ const WEIGHTS: [(Operation, usize); 16] = [
     (Operation::Maintain, 3),
     (Operation::Erase, 3),
     (Operation::DropOrAuto, 3),
+    (Operation::Evolve, 4),
+    (Operation::PinOrAuto, 2),
+    (Operation::DeleteRecords, 2),
     (Operation::LoseChunks, 2),
     (Operation::Interrupt, 3),
     (Operation::Restart, 1),
@@ -75,6 +82,8 @@ pub(super) struct Run {
     pub(super) backups: Vec<Shelved>,
     pub(super) definitions: DefinitionMap,
     pub(super) interruptions: u64,
+    /// The scale of `fee` in the newest schema.
+    pub(super) scale: usize,
     pub(super) step: u64,
     pub(super) uids: u64,
 }
@@ -98,6 +107,7 @@ impl Run {
             backups: Vec::new(),
             definitions: DefinitionMap::new(),
             interruptions: 0,
+            scale: 1,
             step: 0,
             uids: 0,
         }
@@ -112,6 +122,8 @@ impl Run {
             let is_possible = match operation {
                 Operation::Replicate | Operation::Withhold => self.setup.has_journal(),
                 Operation::DropOrAuto => !self.setup.is_compacted,
+                Operation::Evolve | Operation::PinOrAuto => self.setup.has_schemas,
+                Operation::DeleteRecords => self.setup.has_schemas && !self.setup.is_compacted,
                 _ => true,
             };
             if operation == Operation::Append || (is_possible && !self.random.once_in(5)) {
@@ -157,6 +169,9 @@ impl Run {
             Operation::Maintain => self.maintain(),
             Operation::Erase => self.erase(),
             Operation::DropOrAuto => self.drop_or_auto(),
+            Operation::Evolve => self.evolve(),
+            Operation::PinOrAuto => self.pin_or_auto(),
+            Operation::DeleteRecords => self.delete_records(),
             Operation::LoseChunks => self.lose_chunks(),
             Operation::Interrupt => self.interruptions += 1,
             Operation::Restart => self.restart(),
@@ -229,6 +244,20 @@ impl Run {
         self.insist(pin);
     }
 
+    /// Deletes the records of a partition up to one of them.
+    fn delete_records(&mut self) {
+        let uids: Vec<_> = self.model.current.view.log.keys().copied().collect();
+        let Some(last) = self.pick(&uids) else { return };
+        let View { log, offsets, .. } = &self.model.current.view;
+        let (partition, end) = (log[&last].partition, offsets[&last] + 1);
+        println!("    partition {partition} before offset {end}");
+        self.model
+            .deleted
+            .extend(uids.iter().filter(|uid| log[uid].partition == partition && offsets[uid] < end));
+        self.insist(DeleteRecords(vec![(partition, Some(end))]));
+        assert!(!self.view().log.contains_key(&last), "uid {last} was not deleted");
+    }
+
     /// Loses some of the last chunks, as far as the log can rebuild them, and accepts the loss.
     fn lose_chunks(&mut self) {
         let count = self.pick(&[1, 2, usize::MAX]).unwrap();
@@ -258,7 +287,7 @@ impl Run {
     }
 
     /// Makes a change that may need the journal. If it fails during an outage, repeats it afterwards.
-    fn insist(&self, change: impl Change + Clone) {
+    pub(super) fn insist(&self, change: impl Change + Clone) {
         if let Err(error) = self.change(change.clone()) {
             assert!(self.end_outage(), "the change is rejected: {error}");
             println!("    again after the outage: {error}");

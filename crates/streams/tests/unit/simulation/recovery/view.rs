@@ -29,6 +29,10 @@ pub(super) struct View {
     pub(super) table: Records,
     /// The uids of the rows with a value in the column `secret`.
     pub(super) secrets: BTreeSet<u64>,
+    /// The column `fee` of each row that has it, without trailing zeros.
+    pub(super) fees: BTreeMap<u64, String>,
+    /// The column `_appended_at`, in a form that sorts by time.
+    pub(super) times: BTreeMap<u64, String>,
     pub(super) first_in_log: u64,
     pub(super) last_sealed: u64,
 }
@@ -53,6 +57,8 @@ impl View {
                 is_tombstone: cell("_tombstone") == Some("true"),
             };
             assert_eq!(view.table.insert(uid, record), None, "uid {uid} has two rows: {id} and another");
+            view.fees.extend(cell("fee").map(|fee| (uid, fee.trim_end_matches('0').to_owned())));
+            view.times.insert(uid, cell("_appended_at").unwrap().trim_end_matches('Z').to_owned());
             if cell("secret").is_some() {
                 view.secrets.insert(uid);
             }
@@ -102,7 +108,12 @@ fn read_log(stream: &NamedStream) -> View {
         };
         let offset = record.offset.unwrap_or_else(|| topic.entry_at(id).unwrap().offset(0));
         view.offsets.insert(uid, offset);
-        assert!(topic.offsets(record.partition).contains(&offset), "no fetch reaches {record:?}");
+        // The model knows which records may be before the start of their partition.
+        let range = topic.offsets(record.partition);
+        if offset < range.start && stream.state.metadata().start_offsets.is_some() {
+            continue;
+        }
+        assert!(range.contains(&offset), "no fetch reaches {record:?}");
         assert_eq!(view.log.insert(uid, record), None, "uid {uid} is twice in the log: as {id} and before");
     }
     view
