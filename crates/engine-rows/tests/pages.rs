@@ -111,7 +111,7 @@ fn check_column(random: &mut Random) -> usize {
         let array = if page.is_dictionary_page() {
             decoder.dictionary(&page)
         } else {
-            decoder.values(page, rows, entries)
+            decoder.values(&page, rows, entries)
         };
         array.inspect(|array| array.to_data().validate_full().unwrap())
     };

@@ -11,8 +11,8 @@ pub(super) const ALLOWED_IN_STORAGE: &[Allowed] = &[
     },
     Allowed {
         file: "crates/chunk-store/src/remote_place.rs",
-        kinds: &[Clocks],
-        reason: "the pause of a throttled request, and how long a download may stall",
+        kinds: &[Clocks, Spawns],
+        reason: "the pause of a throttled request, and how long a download may stall, and reads of several objects at once",
     },
     Allowed {
         file: "crates/chunk-store/src/store.rs",

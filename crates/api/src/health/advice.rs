@@ -63,8 +63,7 @@ fn general_advice(kind: ConditionKind) -> (&'static str, &'static str) {
         ConditionKind::SchemaUnknown => ("schema_unknown", "Register the schema."),
         ConditionKind::SchemaBlocked => (
             "schema_blocked",
-            "Free disk space or fix the other cause, and the rewrite resumes automatically. To keep a column's \
-             present type instead, pin it with `loghold stream pin`.",
+            "Free disk space or fix the other cause, or keep the column's type with `loghold stream pin`.",
         ),
         ConditionKind::RecordsUndecoded => ("records_undecoded", "Fix the producer, or register its schema."),
         ConditionKind::TableFailing => (

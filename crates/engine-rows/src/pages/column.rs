@@ -342,7 +342,7 @@ impl StoredColumn {
 
         let page = reader.get_next_page()?.ok_or_else(|| corrupt("its column ends early"))?;
         self.cursor = Some((reader, index + 1));
-        self.decoder.data(page, rows, self.chunk.dictionary.as_ref())
+        self.decoder.data(&page, rows, self.chunk.dictionary.as_ref())
     }
 }
 

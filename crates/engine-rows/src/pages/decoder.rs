@@ -125,7 +125,7 @@ impl PageDecoder {
     }
 
     /// Decodes a data page of `rows` rows into its values. `entries` is the chunk's dictionary.
-    pub fn values(&self, page: page::Page, rows: usize, entries: Option<&ArrayRef>) -> Result<ArrayRef> {
+    pub fn values(&self, page: &page::Page, rows: usize, entries: Option<&ArrayRef>) -> Result<ArrayRef> {
         match (self.data(page, rows, entries)?, entries) {
             (Page::Values(values), _) => Ok(values),
             (Page::Ids(ids), Some(entries)) => {
@@ -140,11 +140,11 @@ impl PageDecoder {
         }
     }
 
-    pub(super) fn data(&self, page: page::Page, rows: usize, entries: Option<&ArrayRef>) -> Result<Page> {
+    pub(super) fn data(&self, page: &page::Page, rows: usize, entries: Option<&ArrayRef>) -> Result<Page> {
         if page.num_values() as usize != rows {
             return Err(corrupt("it has another number of rows than its index"));
         }
-        let (levels, values) = self.split(&page).ok_or_else(|| corrupt("its levels end early"))?;
+        let (levels, values) = self.split(page).ok_or_else(|| corrupt("its levels end early"))?;
         let nulls = self.nulls(levels, rows).ok_or_else(|| corrupt("its levels are invalid"))?;
 
         match page.encoding() {

@@ -196,7 +196,7 @@ impl BatchSchemas {
                     return Err(ErrorCode::KafkaStorageError.with_message(cause));
                 }
                 _ if refused.as_ref().is_some_and(|refused| *refused == id.to_string()) => {
-                    stream.forget_refused_schema()
+                    stream.forget_refused_schema();
                 }
                 _ => {}
             }
