@@ -1,7 +1,5 @@
 //! `Schema`: a compiled schema of any format.
 
-use serde_json::Value;
-
 use crate::avro::Avro;
 use crate::column::Column;
 use crate::frame::{Framed, Role};
@@ -85,33 +83,6 @@ impl Schema {
             Compiled::Avro(avro) => avro.columns(variant, may_nest),
             Compiled::Protobuf(protobuf) => protobuf.columns(variant, may_nest),
             Compiled::Json(json) => json.columns(may_nest),
-        }
-    }
-
-    /// Returns the descriptor of a Protobuf schema in Base64, which Confluent's API calls the format `serialized`.
-    pub fn serialized(&self) -> Option<String> {
-        if let Compiled::Protobuf(protobuf) = &self.0 { Some(protobuf.serialized()) } else { None }
-    }
-
-    /// Returns a text that is the same for all spellings of the schema `text`, from which this one was compiled.
-    pub(crate) fn canonical_text(&self, text: &str) -> String {
-        match &self.0 {
-            Compiled::Protobuf(protobuf) => protobuf.text(),
-            _ => {
-                serde_json::from_str::<Value>(text).map_or_else(|_| text.to_owned(), |json| json.to_string())
-            }
-        }
-    }
-
-    /// Checks that this schema reads all data of `writer`.
-    pub(crate) fn ensure_reads(&self, writer: &Schema) -> Result<(), String> {
-        match (&self.0, &writer.0) {
-            (Compiled::Avro(reader), Compiled::Avro(writer)) => reader.ensure_reads(writer),
-            (Compiled::Protobuf(reader), Compiled::Protobuf(writer)) => reader.ensure_reads(writer),
-            (Compiled::Json(_), Compiled::Json(_)) => {
-                Err("Loghold does not check JSON schemas, so their subject needs the level NONE".to_owned())
-            }
-            _ => Err("the schemas have different types".to_owned()),
         }
     }
 }

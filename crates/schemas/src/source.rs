@@ -8,6 +8,10 @@ pub const IMPORTS_MAX: usize = 200;
 /// The most bytes of a schema together with its imports. Compiling takes some tens of times as much memory.
 const BYTES_MAX: usize = 2 << 20;
 
+/// The most types of a new schema, and the most fields and symbols. The libraries take kilobytes for each.
+pub(crate) const TYPES_MAX: usize = 2000;
+pub(crate) const FIELDS_MAX: usize = 20_000;
+
 /// A schema language.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]

@@ -159,7 +159,21 @@ fn a_schema_that_would_exhaust_the_stack_or_the_memory_is_refused() {
     fields.extend((0..10_000).map(|n| json!({ "name": format!("f{n}"), "type": "E" })));
     let copies = json!({ "type": "record", "name": "R", "fields": fields }).to_string();
     let error = second_version("AVRO", &avro(&json!("int")), "AVRO", &copies).unwrap();
-    assert!(error.message.contains("too large to be checked"), "{}", error.message);
+    assert_eq!(error.code, 409, "{}", error.message);
+
+    let symbols: Vec<String> = (0..20_001).map(|n| format!("S{n}")).collect();
+    let messages: Vec<String> = (0..2001).map(|n| format!("message M{n} {{}}")).collect();
+    for (format, old, new) in [
+        (
+            "AVRO",
+            "\"int\"".to_owned(),
+            json!({ "type": "enum", "name": "E", "symbols": symbols }).to_string(),
+        ),
+        ("PROTOBUF", protobuf(""), messages.concat()),
+    ] {
+        let error = second_version(format, &old, format, &new).unwrap();
+        assert!(error.code == 42201 && error.message.starts_with("Invalid schema"), "{}", error.message);
+    }
 }
 
 /// Returns why a subject does not take a second schema.
@@ -199,5 +213,126 @@ fn a_new_version_must_read_the_data_of_the_last() {
     ] {
         let code = second_version(format, &old, format, &new).map(|error| error.code);
         assert_eq!(code, (!is_compatible).then_some(409), "{old} then {new}");
+    }
+}
+
+#[test]
+fn avro_compatibility_ignores_logical_types_but_not_invalid_defaults() {
+    let decimal = |precision| {
+        avro(&json!({ "type": "bytes", "logicalType": "decimal", "precision": precision, "scale": 2 }))
+    };
+    let fixed = avro(
+        &json!({ "type": "fixed", "name": "F", "size": 8, "logicalType": "decimal", "precision": 10, "scale": 2 }),
+    );
+    let null_default = json!({ "type": "record", "name": "R", "fields": [{ "name": "b", "type": "string", "default": null }] });
+    for (new, code) in [(decimal(12), None), (fixed, Some(409)), (null_default.to_string(), Some(42201))] {
+        assert_eq!(second_version("AVRO", &decimal(10), "AVRO", &new).map(|error| error.code), code, "{new}");
+    }
+}
+
+#[test]
+fn a_new_json_schema_must_allow_the_values_of_the_last() {
+    let closed = |properties: Value| json!({ "type": "object", "properties": properties, "additionalProperties": false });
+    let open = |properties: Value| json!({ "type": "object", "properties": properties });
+    let [integer, number] = ["integer", "number"].map(|kind| json!({ "type": kind }));
+    for (old, new, error) in [
+        (closed(json!({ "a": integer })), closed(json!({ "a": number, "b": integer })), None),
+        (closed(json!({ "a": number })), closed(json!({ "a": integer })), Some("TYPE_NARROWED")),
+        (
+            closed(json!({ "a": integer })),
+            closed(json!({})),
+            Some("PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL"),
+        ),
+        (open(json!({})), open(json!({ "a": integer })), Some("PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL")),
+        (open(json!({ "a": integer })), open(json!({})), None),
+        (json!({ "enum": [1, 2] }), json!({ "enum": [1, 2, 3] }), None),
+        (json!({ "enum": [1, 2] }), json!({ "enum": [1] }), Some("ENUM_ARRAY_NARROWED")),
+        (json!({ "type": "string" }), json!({ "type": ["string", "null"] }), None),
+        (json!({ "type": "string" }), json!({ "type": "string", "maxLength": 3 }), Some("MAX_LENGTH_ADDED")),
+    ] {
+        let found =
+            second_version("JSON", &old.to_string(), "JSON", &new.to_string()).map(|error| error.message);
+        assert_eq!(found.is_some(), error.is_some(), "{old} then {new}: {found:?}");
+        assert!(found.as_deref().unwrap_or_default().contains(error.unwrap_or_default()), "{found:?}");
+    }
+}
+
+/// Registers each body under one subject, and returns the numbers of the versions with the registry's entries.
+fn register_all(bodies: &[Value]) -> (Vec<i32>, Entries) {
+    let mut entries = Entries::new();
+    let mut numbers = Vec::new();
+    for body in bodies {
+        let request: Registration = serde_json::from_value(body.clone()).unwrap();
+        let (version, edits) = Registry(&entries).register("s", &request).unwrap();
+        entries.extend(edits.into_iter().map(|(key, value)| (key, value.unwrap())));
+        assert_eq!(Registry(&entries).look_up("s", &request, false).unwrap().number, version.number);
+        numbers.push(version.number);
+    }
+    (numbers, entries)
+}
+
+#[test]
+fn two_spellings_are_one_version_but_each_attribute_makes_another() {
+    let with_enum = |namespace: Option<&str>, doc: &str| {
+        let mut kind = json!({ "type": "enum", "name": "E", "symbols": ["A"], "doc": doc });
+        if let Some(namespace) = namespace {
+            kind["namespace"] = json!(namespace);
+        }
+        let record = json!({ "type": "record", "name": "R", "namespace": "n", "fields": [{ "name": "a", "type": kind }] });
+        json!({ "schema": record.to_string() })
+    };
+    assert_eq!(
+        register_all(&[with_enum(Some("n"), "x"), with_enum(None, "x"), with_enum(None, "y")]).0,
+        [1, 1, 2]
+    );
+    assert_eq!(
+        register_all(&[json!({ "schema": r#"{"type":"string"}"# }), json!({ "schema": r#""string""# })]).0,
+        [1, 1]
+    );
+
+    let bodies = [
+        "int32 a = 1;",
+        "int32  a=1; /* b */",
+        "int32 a = 1; reserved 2;",
+        r#"int32 a = 1 [json_name = "b"];"#,
+    ]
+    .map(|fields| json!({ "schemaType": "PROTOBUF", "schema": protobuf(fields) }));
+    assert_eq!(register_all(&bodies).0, [1, 1, 2, 3]);
+}
+
+#[test]
+fn a_version_inherits_the_rules_that_its_registration_leaves_out() {
+    let rules = json!({ "domainRules": [{ "name": "encrypt" }] });
+    let [int, long] = ["int", "long"].map(|kind| avro(&json!(kind)));
+    let (numbers, entries) = register_all(&[
+        json!({ "schema": int, "ruleSet": rules }),
+        json!({ "schema": int }),
+        json!({ "schema": long }),
+    ]);
+    assert_eq!(numbers, [1, 1, 2]);
+    assert_eq!(entries.values().filter(|entry| entry.to_string().contains("encrypt")).count(), 2);
+}
+
+#[test]
+fn bare_bytes_have_no_length_and_a_map_counts_among_nested_messages_only_in_a_descriptor() {
+    let json_of = |schema: &Schema, payload: &[u8]| {
+        let value = [b"\0\0\0\0\x01", payload].concat();
+        let mut json = Vec::new();
+        schema.decode(Framed::find(&value, None).unwrap(), Role::Value, &mut json, &mut 1000).unwrap();
+        String::from_utf8(json).unwrap()
+    };
+    let bytes = Schema::compile(&Source::new(Format::Avro, r#""bytes""#)).unwrap();
+    assert!(json_of(&bytes, b"\x04AB").contains("BEFC"));
+
+    let text = protobuf(
+        "map<string, int32> m = 1; message Line { int32 line = 1; } message Refund { int32 refund = 1; }",
+    );
+    let (_, entries) = register_all(&[json!({ "schemaType": "PROTOBUF", "schema": text })]);
+    let registry = Registry(&entries);
+    let stored = registry.schema(registry.versions("s", false).unwrap()[0].id).unwrap();
+    let descriptor = registry.text(&stored, true).unwrap();
+    for (text, field) in [(text, "refund"), (descriptor, "line")] {
+        let schema = Schema::compile(&Source::new(Format::Protobuf, &text)).unwrap();
+        assert!(json_of(&schema, b"\x04\0\x02\x08\x05").contains(&format!(r#""{field}":5"#)), "{field}");
     }
 }

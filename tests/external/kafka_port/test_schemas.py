@@ -137,15 +137,7 @@ def as_dict(message: typing.Any) -> dict[str, typing.Any]:
     return {field.name: value(field) for field in message.DESCRIPTOR.fields}
 
 
-def is_void(value: typing.Any) -> bool:
-    items = value.values() if isinstance(value, dict) else value
-    return value is None or (isinstance(value, dict | list) and all(map(is_void, items)))
-
-
 def is_same(cell: typing.Any, value: typing.Any) -> bool:
-    """A table shows NULL for a struct or a list that has nothing but nulls and empty lists."""
-    if is_void(value) and value != [] and cell is None:
-        return True
     match value:
         case dict() if isinstance(cell, str):
             return json.loads(cell) == value

@@ -59,8 +59,9 @@ fn a_level_is_enforced_or_refused() {
     assert_eq!(is_compatible(), false);
     let json_schema = json!({ "schemaType": "JSON", "schema": "{}" }).to_string();
     server.request("POST", "/subjects/j/versions").body(json_schema).expect(200);
-    assert_eq!(server.get("/config/j").expect(200).json()["compatibilityLevel"], "NONE");
-    set_level("j", "BACKWARD").expect(422);
+    set_level("j", "BACKWARD").expect(200);
+    let narrower = json!({ "schemaType": "JSON", "schema": r#"{"type":"string"}"# }).to_string();
+    server.request("POST", "/subjects/j/versions").body(narrower).expect(409);
     server.request("PUT", "/config").body(r#"{"compatibility":"NONE","validateRules":true}"#).expect(400);
 }
 

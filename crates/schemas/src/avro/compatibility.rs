@@ -1,133 +1,119 @@
-//! Checks schema resolution with the library, after removing what its checker does not understand.
+//! Checks Avro's schema resolution as Java's library does, which Confluent's registry uses. Logical types do not count.
 //!
-//! That checker compares references to named types only by name, and ignores the aliases of types.
+//! The checker of `apache-avro` compares logical types, ignores the aliases of types, and is quadratic in symbols.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
-use apache_avro::Schema;
-use apache_avro::schema::{Name, UnionSchema};
-use apache_avro::schema_compatibility::{Compatibility, SchemaCompatibility};
+use serde_json::Value;
 
-use crate::avro::{Avro, HAS_DEFAULT};
+use crate::avro::resolved::{Resolved, fields, list, text};
 
-/// Inlining can multiply the size and the depth of a schema.
-const TYPES_MAX: usize = 20_000;
-const COPIED_BYTES_MAX: usize = 32 << 20;
-const DEPTH_MAX: usize = 100;
-
-/// The library's messages may print whole schemas.
-const MESSAGE_BYTES_MAX: usize = 400;
-
-struct Inliner<'s> {
-    named: HashMap<&'s Name, &'s Schema>,
-    /// The new name for each unqualified name that is an alias in the reader's schema.
-    renames: &'s HashMap<String, Name>,
-    /// The records that contain the current type.
-    above: Vec<&'s Name>,
-    types: usize,
-    copied_bytes: usize,
+/// A reader's type and a writer's, which it has to read, and the field that has them.
+#[derive(Clone, Copy)]
+struct Pair<'r> {
+    read: &'r Value,
+    written: &'r Value,
+    field: &'r str,
 }
 
-impl Avro {
-    pub(crate) fn ensure_reads(&self, writer: &Avro) -> Result<(), String> {
-        let own_types = named_types(&self.document);
-        let mut renames = HashMap::new();
-        for (name, schema) in &own_types {
-            for alias in schema.aliases().into_iter().flatten() {
-                if own_types.keys().all(|other| other.name() != alias.name()) {
-                    renames.insert(alias.name().to_owned(), Name::clone(name));
+impl Resolved {
+    /// An error begins with the name that Java's library has for it.
+    pub(crate) fn ensure_reads(&self, writer: &Resolved) -> Result<(), String> {
+        let mut unchecked = vec![Pair { read: &self.root, written: &writer.root, field: "" }];
+        let mut seen = HashSet::new();
+        while let Some(pair) = unchecked.pop() {
+            let (_, read) = self.kind(pair.read);
+            let (_, written) = writer.kind(pair.written);
+            if seen.insert((std::ptr::from_ref(read), std::ptr::from_ref(written))) {
+                let place = if pair.field.is_empty() {
+                    String::new()
+                } else {
+                    format!(" in the field {}", pair.field)
+                };
+                unchecked.extend(self.inner_pairs(writer, pair).map_err(|reason| reason + &place)?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the outermost level of two types, and returns what remains to be checked.
+    fn inner_pairs<'r>(&'r self, writer: &'r Resolved, pair: Pair<'r>) -> Result<Vec<Pair<'r>>, String> {
+        let (read_kind, read) = self.kind(pair.read);
+        let (written_kind, written) = writer.kind(pair.written);
+        let written_name = written["name"].as_str().unwrap_or(written_kind);
+
+        match (read_kind, written_kind) {
+            (_, "union") => Ok(list(written).iter().map(|written| Pair { written, ..pair }).collect()),
+            ("union", _) => {
+                let matching = list(read).iter().filter(|branch| {
+                    let (kind, branch) = self.kind(branch);
+                    reads_kind(kind, written_kind) && reads_name(branch, written)
+                });
+                let best = matching.max_by_key(|branch| self.kind(branch).1["name"] == written["name"]);
+                let missing = || format!("MISSING_UNION_BRANCH: the reader's union lacks {written_name}");
+                Ok(vec![Pair { read: best.ok_or_else(missing)?, ..pair }])
+            }
+            _ if !reads_kind(read_kind, written_kind) => {
+                Err(format!("TYPE_MISMATCH: the reader has {read_kind}, and the writer {written_kind}"))
+            }
+            _ if !reads_name(read, written) => Err(format!(
+                "NAME_MISMATCH: the reader has {}, and the writer {written_name}",
+                text(&read["name"])
+            )),
+            ("array", _) => Ok(vec![Pair { read: &read["items"], written: &written["items"], ..pair }]),
+            ("map", _) => Ok(vec![Pair { read: &read["values"], written: &written["values"], ..pair }]),
+            ("record", _) => field_pairs(read, written),
+            ("fixed", _) if read["size"] != written["size"] => {
+                Err(format!("FIXED_SIZE_MISMATCH: {written_name} has another size"))
+            }
+            ("enum", _) if read.get("default").is_none() => {
+                let known: HashSet<&str> = list(&read["symbols"]).iter().map(text).collect();
+                match list(&written["symbols"]).iter().find(|symbol| !known.contains(text(symbol))) {
+                    Some(symbol) => {
+                        Err(format!("MISSING_ENUM_SYMBOLS: the reader's {written_name} lacks {symbol}"))
+                    }
+                    None => Ok(Vec::new()),
                 }
             }
+            _ => Ok(Vec::new()),
         }
-        match SchemaCompatibility::can_read(&writer.inlined(&renames)?, &self.inlined(&renames)?) {
-            Ok(Compatibility::Full) => Ok(()),
-            Ok(Compatibility::Partial) => {
-                Err("the reader lacks a branch of a union or a symbol of an enum".to_owned())
-            }
-            Err(error) => {
-                let mut cause: &dyn std::error::Error = &error;
-                let mut message = cause.to_string();
-                while let Some(source) = cause.source() {
-                    message = format!("{message}: {source}");
-                    cause = source;
-                }
-                message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
-                Err(message)
-            }
-        }
-    }
-
-    fn inlined(&self, renames: &HashMap<String, Name>) -> Result<Schema, String> {
-        let root = children(&self.document).pop().unwrap_or(&Schema::Null);
-        let named = named_types(&self.document);
-        Inliner { named, renames, above: Vec::new(), types: 0, copied_bytes: 0 }.inline(root, 0)
     }
 }
 
-impl<'s> Inliner<'s> {
-    fn inline(&mut self, mut schema: &'s Schema, depth: usize) -> Result<Schema, String> {
-        self.types += 1;
-        if self.types > TYPES_MAX || self.copied_bytes > COPIED_BYTES_MAX || depth > DEPTH_MAX {
-            return Err("a schema is too large to be checked, so its subject needs the level NONE".to_owned());
-        }
-        if let Schema::Ref { name } = schema {
-            match self.named.get(name) {
-                Some(definition) if !self.above.contains(&name) => schema = definition,
-                _ => return Ok(Schema::Ref { name: self.renamed(name) }),
-            }
-        }
-
-        self.copied_bytes += serde_json::to_vec(schema).map_or(0, |json| json.len());
-        let mut copy = schema.clone();
-        match (&mut copy, schema) {
-            (Schema::Record(copy), Schema::Record(record)) => {
-                copy.name = self.renamed(&record.name);
-                self.above.push(&record.name);
-                for (copy, field) in copy.fields.iter_mut().zip(&record.fields) {
-                    copy.schema = self.inline(&field.schema, depth + 1)?;
-                    copy.default = field.custom_attributes.get(HAS_DEFAULT).cloned();
-                }
-                self.above.pop();
-            }
-            (Schema::Array(copy), Schema::Array(array)) => {
-                *copy.items = self.inline(&array.items, depth + 1)?;
-            }
-            (Schema::Map(copy), Schema::Map(map)) => *copy.types = self.inline(&map.types, depth + 1)?,
-            (Schema::Union(copy), Schema::Union(union)) => {
-                let branches = union.variants().iter().map(|branch| self.inline(branch, depth + 1));
-                *copy = UnionSchema::new(branches.collect::<Result<_, _>>()?)
-                    .map_err(|error| error.to_string())?;
-            }
-            (Schema::Enum(copy), _) => copy.name = self.renamed(&copy.name),
-            (Schema::Fixed(copy), _) => copy.name = self.renamed(&copy.name),
-            _ => {}
-        }
-        Ok(copy)
-    }
-
-    fn renamed(&self, name: &Name) -> Name {
-        self.renames.get(name.name()).unwrap_or(name).clone()
-    }
+fn reads_kind(read: &str, written: &str) -> bool {
+    read == written
+        || matches!(
+            (read, written),
+            ("long", "int")
+                | ("float", "int" | "long")
+                | ("double", "int" | "long" | "float")
+                | ("bytes", "string")
+                | ("string", "bytes")
+        )
 }
 
-fn named_types(document: &Schema) -> HashMap<&Name, &Schema> {
-    let mut named = HashMap::new();
-    let mut unvisited = vec![document];
-    while let Some(schema) = unvisited.pop() {
-        if let Some(name) = schema.name().filter(|_| !matches!(schema, Schema::Ref { .. })) {
-            named.insert(name, schema);
-        }
-        unvisited.extend(children(schema));
-    }
-    named
+/// Names match without their namespaces, and aliases with them.
+fn reads_name(read: &Value, written: &Value) -> bool {
+    let unqualified = [read, written].map(|own| text(&own["name"]).rsplit('.').next());
+    unqualified[0] == unqualified[1] || list(&read["aliases"]).contains(&written["name"])
 }
 
-fn children(schema: &Schema) -> Vec<&Schema> {
-    match schema {
-        Schema::Record(record) => record.fields.iter().map(|field| &field.schema).collect(),
-        Schema::Array(array) => vec![&array.items],
-        Schema::Map(map) => vec![&map.types],
-        Schema::Union(union) => union.variants().iter().collect(),
-        _ => Vec::new(),
+fn field_pairs<'r>(read: &'r Value, written: &'r Value) -> Result<Vec<Pair<'r>>, String> {
+    let written: HashMap<&str, &Value> =
+        fields(written).iter().map(|field| (text(&field["name"]), &field["type"])).collect();
+    let mut pairs = Vec::new();
+    for field in fields(read) {
+        let name = text(&field["name"]);
+        let mut names = [name].into_iter().chain(list(&field["aliases"]).iter().map(text));
+        match names.find_map(|name| written.get(name)) {
+            Some(written) => pairs.push(Pair { read: &field["type"], written, field: name }),
+            None if field.get("default").is_some() => {}
+            None => {
+                return Err(format!(
+                    "READER_FIELD_MISSING_DEFAULT_VALUE: only the reader has {name}, without a default"
+                ));
+            }
+        }
     }
+    Ok(pairs)
 }

@@ -17,8 +17,13 @@ impl Avro {
     /// Returns the branch of the value, or 0 if the schema is no union.
     pub(crate) fn decode(&self, input: Input<'_>, out: &mut Output<'_>) -> Decoded<usize> {
         let role = out.role;
+        let whole_payload = Type::Bytes(Size::Fixed(input.0.len() as u64));
         let mut decoder = Decoder { plan: &self.plan, input, out };
-        let (variant, own) = decoder.branch(self.plan.root)?;
+        let (variant, own) = match self.plan.get(self.plan.root) {
+            // Confluent's serializers write a value of the schema `"bytes"` without its length.
+            Type::Bytes(Size::Prefixed) => (0, &whole_payload),
+            _ => decoder.branch(self.plan.root)?,
+        };
         match (own, role) {
             (Type::Record(_) | Type::Named(..), _) | (_, Role::Key) => decoder.value(own, 0)?,
             (Type::Null, Role::Value) => decoder.out.raw(b"{}"),

@@ -1,8 +1,10 @@
-//! Avro. `apache-avro` parses schemas and checks their compatibility, and `decode` reads values.
+//! Avro. `apache-avro` parses schemas, `decode` reads values, and the registry compares `Resolved` schemas.
 
 mod compatibility;
 mod decode;
+mod defaults;
 mod plan;
+mod resolved;
 
 use std::sync::Once;
 
@@ -14,16 +16,13 @@ use crate::avro::plan::Plan;
 use crate::column::{self, Column};
 use crate::source::{Source, ensure_name_len};
 
-/// The attribute that takes the place of a field's default.
-const HAS_DEFAULT: &str = "loghold.has-default";
+pub(crate) use crate::avro::resolved::Resolved;
 
 /// The library's parser is recursive, and must fit the stack of any thread.
 const JSON_DEPTH_MAX: usize = 80;
 
 #[derive(Debug)]
 pub(crate) struct Avro {
-    /// A record with a field for each import, and a last one for the schema itself.
-    document: Schema,
     plan: Plan,
 }
 
@@ -41,13 +40,13 @@ impl Avro {
         // The library reads a list of schemas in random order, and only named ones. In one record, each sees all earlier ones.
         let mut fields = Vec::new();
         for text in source.imports.iter().map(|(_, text)| text).chain([&source.text]) {
-            let mut json = serde_json::from_str(text).map_err(|error| format!("it is not JSON: {error}"))?;
-            prepare(&mut json, 0)?;
+            let mut json = parse(text)?;
+            remove_defaults(&mut json);
             fields.push(json!({ "name": format!("schema{}", fields.len()), "type": json }));
         }
         let json = json!({ "type": "record", "name": "LogholdDocument", "fields": fields });
         let document = Schema::parse(json.clone()).map_err(|error| error.to_string())?;
-        Ok(Avro { plan: Plan::new(&document, &json)?, document })
+        Ok(Avro { plan: Plan::new(&document, &json)? })
     }
 
     pub(crate) fn type_name(&self, variant: usize) -> Option<&str> {
@@ -60,25 +59,38 @@ impl Avro {
     }
 }
 
-/// Checks the limits, and replaces the default of each field by a mark. The library rejects defaults that Confluent's
-/// registry accepts, and nothing here needs their values.
-fn prepare(json: &mut Value, depth: usize) -> Result<(), String> {
+fn parse(text: &str) -> Result<Value, String> {
+    let json = serde_json::from_str(text).map_err(|error| format!("it is not JSON: {error}"))?;
+    ensure_within_limits(&json, 0)?;
+    Ok(json)
+}
+
+fn ensure_within_limits(json: &Value, depth: usize) -> Result<(), String> {
     if depth > JSON_DEPTH_MAX {
         return Err(format!("its JSON is nested more than {JSON_DEPTH_MAX} levels deep"));
     }
     let names = ["name", "namespace"].into_iter().filter_map(|key| json.get(key)?.as_str());
     ensure_name_len(names.map(str::len).sum())?;
+    match json {
+        Value::Object(entries) => {
+            entries.values().try_for_each(|value| ensure_within_limits(value, depth + 1))
+        }
+        Value::Array(items) => items.iter().try_for_each(|value| ensure_within_limits(value, depth + 1)),
+        _ => Ok(()),
+    }
+}
+
+/// The library rejects defaults that Confluent's registry accepts, and decoding needs none.
+fn remove_defaults(json: &mut Value) {
     if let Some(Value::Array(fields)) = json.get_mut("fields") {
         for field in fields.iter_mut().filter_map(Value::as_object_mut) {
-            if field.remove("default").is_some() {
-                field.insert(HAS_DEFAULT.to_owned(), true.into());
-            }
+            field.remove("default");
         }
     }
     match json {
-        Value::Object(entries) => entries.values_mut().try_for_each(|value| prepare(value, depth + 1)),
-        Value::Array(items) => items.iter_mut().try_for_each(|value| prepare(value, depth + 1)),
-        _ => Ok(()),
+        Value::Object(entries) => entries.values_mut().for_each(remove_defaults),
+        Value::Array(items) => items.iter_mut().for_each(remove_defaults),
+        _ => {}
     }
 }
 

@@ -16,7 +16,7 @@ impl Protobuf {
                 continue;
             }
             let read = self.file.parent_pool().get_message_by_name(name);
-            let read = read.ok_or_else(|| format!("the reader lacks the message {name}"))?;
+            let read = read.ok_or_else(|| format!("MESSAGE_REMOVED: the reader lacks the message {name}"))?;
             ensure_reads_fields(&read, &written)?;
             unchecked.extend(written.child_messages().filter(|child| !child.is_map_entry()));
             // Imported messages count only as far as both sides use them.
@@ -32,17 +32,24 @@ fn ensure_reads_fields(read: &MessageDescriptor, written: &MessageDescriptor) ->
     let is_required = |field: &FieldDescriptor| field.cardinality() == Cardinality::Required;
     let is_in_oneof =
         |field: &FieldDescriptor| field.containing_oneof().is_some_and(|oneof| !oneof.is_synthetic());
-    let refusal =
-        |field: &FieldDescriptor, reason: &str| Err(format!("the field {} {reason}", field.full_name()));
+    let refusal = |error: &str, field: &FieldDescriptor, reason: &str| {
+        Err(format!("{error}: the field {} {reason}", field.full_name()))
+    };
 
     for old in written.fields() {
         match read.get_field(old.number()) {
-            None if is_required(&old) => return refusal(&old, "is required, and the reader lacks it"),
-            None if is_in_oneof(&old) => return refusal(&old, "is in a oneof, and the reader lacks it"),
-            Some(new) if wire_class(&new) != wire_class(&old) => return refusal(&old, "has another type"),
+            None if is_required(&old) => {
+                return refusal("REQUIRED_FIELD_REMOVED", &old, "is required, and the reader lacks it");
+            }
+            None if is_in_oneof(&old) => {
+                return refusal("ONEOF_FIELD_REMOVED", &old, "is in a oneof, and the reader lacks it");
+            }
+            Some(new) if wire_class(&new) != wire_class(&old) => {
+                return refusal("FIELD_SCALAR_KIND_CHANGED", &old, "has another type");
+            }
             // Only repeated numbers have another encoding than single ones.
             Some(new) if new.is_list() != old.is_list() && (new.is_packed() || old.is_packed()) => {
-                return refusal(&old, "is repeated on only one side");
+                return refusal("FIELD_NUMERIC_LABEL_CHANGED", &old, "is repeated on only one side");
             }
             _ => {}
         }
@@ -50,7 +57,7 @@ fn ensure_reads_fields(read: &MessageDescriptor, written: &MessageDescriptor) ->
 
     for new in read.fields().filter(is_required) {
         if !written.get_field(new.number()).is_some_and(|old| is_required(&old)) {
-            return refusal(&new, "is required only by the reader");
+            return refusal("REQUIRED_FIELD_ADDED", &new, "is required only by the reader");
         }
     }
 
@@ -63,7 +70,7 @@ fn ensure_reads_fields(read: &MessageDescriptor, written: &MessageDescriptor) ->
             .collect();
         if origins.len() > 1 {
             return Err(format!(
-                "the oneof {} has fields that the writer can set together",
+                "MULTIPLE_FIELDS_MOVED_TO_ONEOF: the oneof {} has fields that the writer can set together",
                 oneof.full_name()
             ));
         }

@@ -73,13 +73,15 @@ impl Protobuf {
 
     /// Reads the path of indexes that selects a message. An empty path means the first one.
     fn select_message(&self, input: &mut Input<'_>) -> Decoded<usize> {
-        let mut candidates = &self.plan.top_level;
-        let mut selected = candidates.first();
-        for _ in 0..u64::try_from(input.zigzag()?).map_err(|_| NO_MESSAGE)? {
-            selected = usize::try_from(input.zigzag()?).ok().and_then(|index| candidates.get(index));
-            candidates = &selected.and_then(|index| self.plan.messages.get(*index)).ok_or(NO_MESSAGE)?.nested;
+        let depth = u64::try_from(input.zigzag()?).map_err(|_| NO_MESSAGE)?;
+        let mut next_index = || usize::try_from(input.zigzag()?).map_err(|_| NO_MESSAGE);
+        let first = if depth == 0 { 0 } else { next_index()? };
+        let mut selected = *self.plan.top_level.get(first).ok_or(NO_MESSAGE)?;
+        for _ in 1..depth {
+            let nested = &self.plan.messages.get(selected).ok_or(NO_MESSAGE)?.nested;
+            selected = nested.get(next_index()?).copied().flatten().ok_or(NO_MESSAGE)?;
         }
-        selected.copied().ok_or(NO_MESSAGE)
+        Ok(selected)
     }
 }
 

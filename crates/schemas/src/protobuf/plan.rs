@@ -22,10 +22,18 @@ pub(super) struct Message {
     pub(super) name: String,
     /// Sorted by number.
     pub(super) fields: Vec<Field>,
-    /// The nested messages that a further index selects. Confluent's Java client does not count the entries of maps.
-    pub(super) nested: Vec<usize>,
+    /// The nested messages that a further index selects. The entry of a map is never a value.
+    pub(super) nested: Vec<Option<usize>>,
     pub(super) oneofs: usize,
     pub(super) meaning: Meaning,
+}
+
+/// Whether the index of a nested message counts the entries of maps. A client counts those that it registers: Python's and
+/// older Java clients register them as messages, and current Java clients do not.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum MapEntries {
+    Counted,
+    Skipped,
 }
 
 /// How a message is written.
@@ -76,7 +84,7 @@ pub(super) enum TypeRef {
 }
 
 impl Plan {
-    pub(super) fn new(file: &FileDescriptor) -> Plan {
+    pub(super) fn new(file: &FileDescriptor, map_entries: MapEntries) -> Plan {
         let all: Vec<MessageDescriptor> = file.parent_pool().all_messages().collect();
         let indexes: HashMap<&str, usize> = all.iter().map(MessageDescriptor::full_name).zip(0..).collect();
         let index_of = |message: &MessageDescriptor| indexes.get(message.full_name()).copied().unwrap_or(0);
@@ -84,10 +92,12 @@ impl Plan {
             let mut fields: Vec<Field> =
                 message.fields().map(|field| Field::new(&field, &index_of)).collect();
             fields.sort_by_key(|field| field.number);
-            let nested = message.child_messages().filter(|child| !child.is_map_entry());
+            let nested = message
+                .child_messages()
+                .filter(|child| map_entries == MapEntries::Counted || !child.is_map_entry());
             Message {
                 name: message.full_name().to_owned(),
-                nested: nested.map(|child| index_of(&child)).collect(),
+                nested: nested.map(|child| (!child.is_map_entry()).then(|| index_of(&child))).collect(),
                 oneofs: message.oneofs().filter(|oneof| !oneof.is_synthetic()).count(),
                 meaning: meaning_of(message, &fields),
                 fields,
@@ -185,7 +195,7 @@ impl Field {
 }
 
 /// Returns the precision and the scale that Confluent's option gives to a decimal field.
-pub(super) fn decimal_size(field: &FieldDescriptor) -> Option<(u64, u64)> {
+fn decimal_size(field: &FieldDescriptor) -> Option<(u64, u64)> {
     let option = field.parent_pool().get_extension_by_name("confluent.field_meta")?;
     let options = field.options();
     let (_, meta) = options.extensions().find(|(known, _)| *known == option)?;

@@ -56,7 +56,10 @@ impl Registry<'_> {
         for version in versions {
             let is_kept = |id: &u32| versions.iter().all(|deleted| deleted.id != *id);
             if let Some(id) = self.referrers(version).into_iter().find(is_kept) {
-                let message = format!("the schema {id} refers to version {} of {subject}", version.number);
+                let message = format!(
+                    "One or more references exist to the schema: {id} refers to version {} of {subject}",
+                    version.number
+                );
                 return Err(RegistryError::new(IS_REFERENCED, message));
             }
             let softly = || Version { is_deleted: true, ..version.clone() }.to_edit();

@@ -35,11 +35,16 @@ impl RegistryError {
     }
 
     pub(super) fn invalid_schema(reason: &str) -> RegistryError {
-        RegistryError::new(INVALID_SCHEMA, format!("the schema is invalid: {reason}"))
+        RegistryError::new(INVALID_SCHEMA, format!("Invalid schema: {reason}"))
     }
 
     pub(super) fn no_subject(subject: &str) -> RegistryError {
         RegistryError::new(NO_SUBJECT, format!("Subject '{subject}' not found."))
+    }
+
+    /// Returns the error for an id or a GUID that does not exist.
+    pub fn unknown_id(id: &str) -> RegistryError {
+        RegistryError::new(NO_SCHEMA, format!("Schema {id} not found"))
     }
 
     /// Returns the error for a schema that does not exist.

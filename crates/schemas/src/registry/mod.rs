@@ -2,8 +2,10 @@
 //!
 //! A change is returned as edits. `docs/formats/definitions.md` specifies the entries.
 
+mod candidate;
 mod deletion;
 mod error;
+mod meaning;
 mod registration;
 mod settings;
 
@@ -43,7 +45,7 @@ pub struct Registry<'e>(pub &'e Entries);
 /// A schema as it was first registered.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredSchema {
-    /// A digest of its content.
+    /// A digest of its content. Two schemas with one meaning can have different ones.
     pub guid: String,
     /// Its language.
     pub format: Format,
@@ -130,7 +132,8 @@ impl<'e> Registry<'e> {
         if let VersionRef::Number(number) = wanted {
             versions.retain(|version| version.number == number);
         }
-        versions.pop().ok_or_else(|| RegistryError::new(NO_VERSION, "Version not found."))
+        let number = if let VersionRef::Number(number) = wanted { number } else { -1 };
+        versions.pop().ok_or_else(|| RegistryError::new(NO_VERSION, format!("Version {number} not found.")))
     }
 
     /// Returns the ids of the live schemas that refer to a version.
@@ -224,7 +227,9 @@ impl FromStr for VersionRef {
             _ if text == "-1" || text.eq_ignore_ascii_case("latest") => Ok(VersionRef::Latest),
             _ => Err(RegistryError::new(
                 INVALID_VERSION,
-                format!("a version is 1 to 2^31-1 or latest, not {text:?}"),
+                format!(
+                    "The specified version '{text}' is not a valid version id: a version is 1 to 2^31-1, or latest"
+                ),
             )),
         }
     }
@@ -235,12 +240,17 @@ fn schema_key(id: u32) -> String {
 }
 
 fn ensure_subject(subject: &str) -> Result<()> {
+    let invalid = |reason: &str| {
+        Err(RegistryError::new(
+            INVALID_SUBJECT,
+            format!("The specified subject '{subject}' is not valid: {reason}"),
+        ))
+    };
     if subject.starts_with(":.") {
-        return Err(RegistryError::new(INVALID_SUBJECT, "Loghold has only the default context"));
+        return invalid("Loghold has only the default context");
     }
     if !(1..=SUBJECT_BYTES_MAX).contains(&subject.len()) || subject.contains(char::is_control) {
-        let message = format!("a subject has 1 to {SUBJECT_BYTES_MAX} bytes, and no control characters");
-        return Err(RegistryError::new(INVALID_SUBJECT, message));
+        return invalid(&format!("a subject has 1 to {SUBJECT_BYTES_MAX} bytes, and no control characters"));
     }
     Ok(())
 }

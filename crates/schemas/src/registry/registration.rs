@@ -1,17 +1,17 @@
 //! Looks schemas up by their content, checks their compatibility, and registers them.
 
 use serde::Deserialize;
-use serde_json::{Map, Value, json};
+use serde_json::Value;
 
-use crate::frame::Guid;
+use crate::frame::SchemaId;
 use crate::protobuf::is_descriptor;
+use crate::registry::candidate::{Candidate, Match};
 use crate::registry::error::{INCOMPATIBLE, INVALID_VERSION, NOT_PERMITTED};
-use crate::registry::settings::level_key;
+use crate::registry::meaning::Meaning;
 use crate::registry::{
     Edit, Level, Mode, Reference, Registry, RegistryError, Result, StoredSchema, Version, VersionRef,
     ensure_subject, schema_key,
 };
-use crate::schema::Schema;
 use crate::source::Format;
 
 /// New ids come from a digest, so that a restored registry never gives a used id to another schema. They begin here, far
@@ -41,14 +41,28 @@ impl Registration {
     pub fn references(&self) -> &[Reference] {
         self.references.as_deref().unwrap_or_default()
     }
+
+    pub(super) fn to_stored(&self, references: Vec<(Reference, u32)>) -> StoredSchema {
+        let extras = [("metadata", &self.metadata), ("ruleSet", &self.rule_set)];
+        StoredSchema {
+            guid: String::new(),
+            format: self.schema_type.unwrap_or_default(),
+            text: self.schema.clone(),
+            references,
+            extras: extras
+                .into_iter()
+                .filter_map(|(key, value)| Some((key.to_owned(), value.clone()?)))
+                .collect(),
+        }
+    }
 }
 
 impl Registry<'_> {
     /// Returns the version of a subject that has this schema.
     pub fn look_up(self, subject: &str, request: &Registration, includes_deleted: bool) -> Result<Version> {
         let versions = self.versions(subject, includes_deleted)?;
-        let (candidate, _) = self.compile(request)?;
-        self.find(versions, &candidate.guid, None).ok_or_else(RegistryError::no_schema)
+        let found = self.find(versions, &self.candidate(subject, request)?);
+        found.map(|(_, version)| version).ok_or_else(RegistryError::no_schema)
     }
 
     /// Returns why a schema is incompatible with one version, or with those that the subject's level names.
@@ -58,59 +72,50 @@ impl Registry<'_> {
         request: &Registration,
         with: Option<VersionRef>,
     ) -> Result<Vec<String>> {
-        let (candidate, schema) = self.compile(request)?;
+        let candidate = self.candidate(subject, request)?;
+        if self.find(self.live_versions(subject), &candidate).is_none() {
+            candidate.meaning.ensure_valid().map_err(|reason| RegistryError::invalid_schema(&reason))?;
+        }
         let earlier = match with {
             // As in Confluent's registry, the first schema of a subject is compatible with its latest.
             Some(VersionRef::Latest) => self.live_versions(subject).pop().into_iter().collect(),
             Some(number) => vec![self.version(subject, number, false)?],
             None => self.versions_to_check(subject),
         };
-        self.check(subject, &candidate, &schema, &earlier)
+        self.check(subject, &candidate.meaning, &earlier)
     }
 
     /// Adds a schema to a subject. There are no edits if the subject has it already.
     pub fn register(self, subject: &str, request: &Registration) -> Result<(Version, Vec<Edit>)> {
         ensure_subject(subject)?;
-        let (candidate, schema) = self.compile(request)?;
+        let mut candidate = self.candidate(subject, request)?;
         let number = request.version.filter(|number| *number > 0);
         let mut live = self.live_versions(subject);
         live.retain(|version| number.is_none_or(|number| number == version.number));
-        if let Some(version) = self.find(live, &candidate.guid, request.imported_id()) {
+        live.retain(|version| request.imported_id().is_none_or(|id| id == version.id));
+        if let Some((Match::Implied | Match::Same, version)) = self.find(live, &candidate) {
             return Ok((version, Vec::new()));
         }
 
         self.ensure_writable(subject)?;
-        let mut edits = Vec::new();
-        // The default level must not promise a check that is never made.
-        let is_new = self.stored_level(Some(subject)).is_none() && self.live_versions(subject).is_empty();
-        if candidate.format == Format::Json && is_new {
-            edits.push((level_key(Some(subject)), Some(json!(Level::None))));
-        } else if self.mode(Some(subject)) != Mode::Import {
-            let reasons = self.check(subject, &candidate, &schema, &self.versions_to_check(subject))?;
-            if !reasons.is_empty() {
-                let message =
-                    format!("the schema is incompatible with the subject {subject}: {}", reasons.join("; "));
-                return Err(RegistryError::new(INCOMPATIBLE, message));
+        let number = self.free_number(subject, number)?;
+        if self.mode(Some(subject)) != Mode::Import {
+            self.ensure_compatible(subject, &candidate)?;
+            if let Some(latest) = self.live_versions(subject).pop().and_then(|latest| self.schema(latest.id))
+            {
+                candidate.inherit(latest, number);
             }
         }
 
-        let id = self.id_for(&candidate, request.imported_id())?;
-        let version = Version {
-            subject: subject.to_owned(),
-            number: self.free_number(subject, number)?,
-            id,
-            is_deleted: false,
-        };
-        if !self.0.contains_key(&schema_key(id)) {
-            edits.push((schema_key(id), serde_json::to_value(&candidate).ok()));
+        let (id, guid) = self.id_for(&candidate, request.imported_id())?;
+        let version = Version { subject: subject.to_owned(), number, id, is_deleted: false };
+        let mut edits = Vec::new();
+        if self.identify(SchemaId::Number(id)).is_none() {
+            edits
+                .push((schema_key(id), serde_json::to_value(StoredSchema { guid, ..candidate.stored }).ok()));
         }
         edits.push(version.to_edit());
         Ok((version, edits))
-    }
-
-    /// Compiles a stored schema.
-    pub fn compiled(self, schema: &StoredSchema) -> Result<Schema> {
-        Schema::compile(&self.source(schema)?).map_err(|reason| RegistryError::invalid_schema(&reason))
     }
 
     /// Returns the text of a schema for a response. Only Python's client reads a descriptor, and it requests that
@@ -119,43 +124,23 @@ impl Registry<'_> {
         if schema.format != Format::Protobuf || is_descriptor(&schema.text) == is_serialized {
             return Ok(schema.text.clone());
         }
-        let compiled = self.compiled(schema)?;
-        Ok(compiled
-            .serialized()
-            .filter(|_| is_serialized)
-            .unwrap_or_else(|| compiled.canonical_text(&schema.text)))
+        Ok(match self.meaning(schema)? {
+            Meaning::Protobuf(protobuf) if is_serialized => protobuf.serialized(),
+            meaning => meaning.identity(),
+        })
     }
 
-    fn compile(self, request: &Registration) -> Result<(StoredSchema, Schema)> {
-        let mut references = Vec::new();
-        for reference in request.references() {
-            let Reference { subject, version, .. } = reference;
-            let found = version.to_string().parse().and_then(|wanted| self.version(subject, wanted, false));
-            let missing =
-                |_| RegistryError::invalid_schema(&format!("the subject {subject} has no version {version}"));
-            let found = found.map_err(missing)?;
-            references.push((Reference { version: found.number, ..reference.clone() }, found.id));
+    fn ensure_compatible(self, subject: &str, candidate: &Candidate) -> Result<()> {
+        candidate.meaning.ensure_valid().map_err(|reason| RegistryError::invalid_schema(&reason))?;
+        let reasons = self.check(subject, &candidate.meaning, &self.versions_to_check(subject))?;
+        if reasons.is_empty() {
+            return Ok(());
         }
-        let extras = [("metadata", &request.metadata), ("ruleSet", &request.rule_set)];
-        let extras: Map<String, Value> =
-            extras.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value.clone()?))).collect();
-        let format = request.schema_type.unwrap_or_default();
-        let mut stored =
-            StoredSchema { guid: String::new(), format, text: request.schema.clone(), references, extras };
-        let schema = self.compiled(&stored)?;
-        let mut references: Vec<_> = stored.references.iter().collect();
-        references.sort_by_key(|(reference, _)| &reference.name);
-        let content = json!([format, schema.canonical_text(&stored.text), references, stored.extras]);
-        let mut guid = Guid([0; 16]);
-        blake3::Hasher::new().update(content.to_string().as_bytes()).finalize_xof().fill(&mut guid.0);
-        stored.guid = guid.to_string();
-        Ok((stored, schema))
-    }
-
-    fn find(self, versions: Vec<Version>, guid: &str, id: Option<u32>) -> Option<Version> {
-        let has_guid =
-            |id| self.identify(crate::SchemaId::Number(id)).is_some_and(|(_, known)| known == guid);
-        versions.into_iter().rfind(|version| has_guid(version.id) && id.is_none_or(|id| id == version.id))
+        let message = format!(
+            "Schema being registered is incompatible with an earlier schema for subject \"{subject}\", details: {}",
+            reasons.join("; ")
+        );
+        Err(RegistryError::new(INCOMPATIBLE, message))
     }
 
     fn versions_to_check(self, subject: &str) -> Vec<Version> {
@@ -167,20 +152,12 @@ impl Registry<'_> {
         }
     }
 
-    fn check(
-        self,
-        subject: &str,
-        candidate: &StoredSchema,
-        new: &Schema,
-        earlier: &[Version],
-    ) -> Result<Vec<String>> {
+    fn check(self, subject: &str, new: &Meaning, earlier: &[Version]) -> Result<Vec<String>> {
         let level = self.level(Some(subject));
         let mut reasons = Vec::new();
         for Version { number, id, .. } in earlier.iter().filter(|_| level != Level::None) {
-            let Some(stored) = self.schema(*id).filter(|stored| stored.guid != candidate.guid) else {
-                continue;
-            };
-            let old = self.compiled(&stored)?;
+            let Some(stored) = self.schema(*id) else { continue };
+            let old = self.meaning(&stored)?;
             if level.is_backward()
                 && let Err(reason) = new.ensure_reads(&old)
             {
@@ -195,21 +172,23 @@ impl Registry<'_> {
         Ok(reasons)
     }
 
-    fn id_for(self, candidate: &StoredSchema, imported: Option<u32>) -> Result<u32> {
+    /// Returns the id and the GUID of a schema, which may be stored already.
+    fn id_for(self, candidate: &Candidate, imported: Option<u32>) -> Result<(u32, String)> {
+        let (known_id, guid) = self.identify_candidate(candidate);
         if let Some(id) = imported {
-            if self.schema(id).is_some_and(|other| other.guid != candidate.guid) {
-                return Err(RegistryError::new(NOT_PERMITTED, format!("another schema has the id {id}")));
+            if self.schema(id).is_some() && self.compare(id, candidate) != Some(Match::Same) {
+                let message =
+                    format!("Overwrite new schema with id {id} is not permitted: another schema has it");
+                return Err(RegistryError::new(NOT_PERMITTED, message));
             }
-            return Ok(id);
+            return Ok((id, guid));
         }
-        if let Some((id, _)) = self.guids().find(|(_, guid)| *guid == candidate.guid) {
-            return Ok(id);
-        }
-        let digest =
-            candidate.guid.get(..8).and_then(|digits| u32::from_str_radix(digits, 16).ok()).unwrap_or(0);
+
+        let digest = guid.get(..8).and_then(|digits| u32::from_str_radix(digits, 16).ok()).unwrap_or(0);
         let mut ids =
             (0..FIRST_DERIVED_ID).map(|step| FIRST_DERIVED_ID + digest.wrapping_add(step) % FIRST_DERIVED_ID);
-        Ok(ids.find(|id| !self.0.contains_key(&schema_key(*id))).unwrap_or(FIRST_DERIVED_ID))
+        let id = known_id.or_else(|| ids.find(|id| !self.0.contains_key(&schema_key(*id))));
+        Ok((id.unwrap_or(FIRST_DERIVED_ID), guid))
     }
 
     /// Returns the number for a new version. Those of softly deleted versions are not used again.

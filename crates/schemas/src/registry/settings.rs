@@ -6,7 +6,6 @@ use serde_json::json;
 
 use crate::registry::error::{INVALID_LEVEL, INVALID_MODE, NO_LEVEL, NO_MODE, NOT_PERMITTED};
 use crate::registry::{Edit, Registry, RegistryError, Result, ensure_subject};
-use crate::source::Format;
 
 /// Which earlier versions a new one has to be compatible with, and in which direction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,11 +61,7 @@ pub(super) fn mode_key(subject: Option<&str>) -> String {
 impl Registry<'_> {
     /// Returns the level that applies.
     pub fn level(self, subject: Option<&str>) -> Level {
-        self.stored_level(subject).unwrap_or_default()
-    }
-
-    pub(super) fn stored_level(self, subject: Option<&str>) -> Option<Level> {
-        self.entry(&level_key(subject)).or_else(|| self.entry(&level_key(None)))
+        self.entry(&level_key(subject)).or_else(|| self.entry(&level_key(None))).unwrap_or_default()
     }
 
     /// Returns the level that was set for a subject.
@@ -86,19 +81,13 @@ impl Registry<'_> {
         self.entry(&mode_key(Some(subject))).ok_or_else(|| RegistryError::new(NO_MODE, message()))
     }
 
-    /// Sets a level, unless it would not be enforced.
-    pub fn set_level(self, subject: Option<&str>, name: &str) -> Result<(Level, Vec<Edit>)> {
+    /// Sets a level.
+    pub fn set_level(subject: Option<&str>, name: &str) -> Result<(Level, Vec<Edit>)> {
         if let Some(subject) = subject {
             ensure_subject(subject)?;
         }
-        let valid = "the levels are NONE, BACKWARD, FORWARD and FULL, and the last three with _TRANSITIVE";
+        let valid = "Invalid compatibility level. Valid values are NONE, BACKWARD, FORWARD and FULL, and the last three with _TRANSITIVE";
         let level: Level = parse(name).ok_or_else(|| RegistryError::new(INVALID_LEVEL, valid))?;
-        let latest = subject.and_then(|subject| self.live_versions(subject).pop());
-        let format = latest.and_then(|latest| self.schema(latest.id)).map(|schema| schema.format);
-        if level != Level::None && format == Some(Format::Json) {
-            let message = "Loghold does not check JSON schemas, so their level can only be NONE";
-            return Err(RegistryError::new(INVALID_LEVEL, message));
-        }
         Ok((level, vec![(level_key(subject), Some(json!(level)))]))
     }
 
@@ -116,7 +105,7 @@ impl Registry<'_> {
         if let Some(subject) = subject {
             ensure_subject(subject)?;
         }
-        let valid = "the modes are READWRITE, READONLY and IMPORT";
+        let valid = "Invalid mode. Valid values are READWRITE, READONLY and IMPORT";
         let mode: Mode = parse(name).ok_or_else(|| RegistryError::new(INVALID_MODE, valid))?;
         Ok((mode, vec![(mode_key(subject), Some(json!(mode)))]))
     }

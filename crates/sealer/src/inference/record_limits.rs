@@ -63,7 +63,9 @@ fn unparse_within(column: Option<&Node>, value: &mut Json<'_>, cells_left: &mut 
                 unparse_within(fields.get(&**key).copied(), item, cells_left);
             }
         }
-        Json::List(_) if may_be(Kind::List) && !is_empty_value(value) => {
+        Json::List(_)
+            if may_be(Kind::List) && (!is_empty_value(value) || column.is_some_and(Node::is_declared)) =>
+        {
             let mut estimate = column.map(CellEstimate::of).unwrap_or_default();
             let mut new_columns_left = DEPTH_MAX * LEAVES_MAX;
             estimate.add(value, DEPTH_MAX, &mut new_columns_left);

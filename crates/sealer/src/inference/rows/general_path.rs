@@ -3,7 +3,8 @@
 //!
 //! - A *cell* is one value of a column. `cell_index` is its row number, or its item number within a list column.
 //! - The *remainder* is JSON: `_rest` has the values that fit no column, and `_exact` the originals of converted ones.
-//! - An *empty* value is null, `[]`, `{}`, or consists only of those. It implies no type.
+//! - An *empty* value is null, `[]`, `{}`, or consists only of those. It implies no type, and is NULL unless its
+//!   column is JSON or declared.
 //! - A key *looks like data* if it resembles an id, a date or a path. It gets no column without a pin.
 //! - A *guess* is a pin that a producer has declared.
 
@@ -73,7 +74,13 @@ impl<'s> RecordSplitter<'s> {
         path: &Path<'_>,
         value: Json<'a>,
     ) -> Remainder<'a> {
-        if is_empty_value(&value) && (node.kind != Kind::Json || value == Json::Null) {
+        let is_kept_if_empty = || match (node.kind, &value) {
+            (Kind::Json, value) => *value != Json::Null,
+            (Kind::Struct, Json::Map(_)) => node.is_declared(),
+            (Kind::List, Json::List(items)) => !items.is_empty() && node.is_declared(),
+            _ => false,
+        };
+        if is_empty_value(&value) && !is_kept_if_empty() {
             if node.kind == Kind::List && matches!(&value, Json::List(items) if items.is_empty()) {
                 builder.put(cell_index, Cell::Integer(0));
             }
@@ -244,7 +251,7 @@ impl<'s> RecordSplitter<'s> {
         Remainder { rest: Some(value), exact: None }
     }
 
-    /// Creates the column for an empty list or empty JSON, if a guess declares its type.
+    /// Creates the column for an empty value, if a guess declares its type.
     #[cold]
     fn column_for_empty(
         &mut self,
@@ -260,11 +267,13 @@ impl<'s> RecordSplitter<'s> {
             self.pins.iter().filter(|pin| pin.is_guess() && !pin.is_untyped()).find_map(|pin| {
                 let (prefix, inner_steps) = pin.path.split_at_checked(path.steps().count())?;
                 let declares_value = match inner_steps.first() {
-                    Some(step) => step == ITEMS && matches!(value, Json::List(items) if items.is_empty()),
+                    Some(step) if step == ITEMS => matches!(value, Json::List(_)),
+                    Some(_) => matches!(value, Json::Map(_)),
                     None => pin.kind() == Kind::Json,
                 };
                 let is_reachable = !inner_steps.iter().rev().skip(1).any(|step| looks_like_data(step));
-                (declares_value && is_reachable && path.is(prefix)).then_some(inner_steps)
+                let is_dropped = || self.pins.iter().any(|other| other.drops(pin));
+                (declares_value && is_reachable && path.is(prefix) && !is_dropped()).then_some(inner_steps)
             })?;
         self.columns_down_to(parent, builder, path, inner_steps)
     }
@@ -423,6 +432,13 @@ impl<'s> RecordSplitter<'s> {
                 })
                 .map(String::as_str)
         })
+    }
+}
+
+impl Node {
+    /// Returns whether a producer has declared this column, or one within it.
+    pub(in crate::inference) fn is_declared(&self) -> bool {
+        self.is_guessed || self.fields.iter().any(Node::is_declared)
     }
 }
 

@@ -59,5 +59,7 @@ fn visible_id(call: &Call, registry: Registry<'_>) -> Result<u32, RegistryError>
     let number = call.params.id.as_ref().and_then(|id| id.parse().ok()).map(SchemaId::Number);
     let guid = call.params.guid.as_ref().and_then(|guid| guid.parse().ok()).map(SchemaId::Guid);
     let id = number.or(guid).and_then(|id| registry.identify(id)).map(|(id, _)| id);
-    id.filter(|id| call.permissions.can_see_schema(registry, *id)).ok_or_else(RegistryError::no_schema)
+    let given = call.params.id.as_deref().or(call.params.guid.as_deref()).unwrap_or_default();
+    id.filter(|id| call.permissions.can_see_schema(registry, *id))
+        .ok_or_else(|| RegistryError::unknown_id(given))
 }

@@ -15,9 +15,9 @@ pub(super) fn level(call: &Call, registry: Registry<'_>) -> Outcome {
     Ok(Reply::json(&json!({ "compatibilityLevel": level })))
 }
 
-pub(super) fn set_level(call: &Call, registry: Registry<'_>) -> Outcome {
+pub(super) fn set_level(call: &Call, _: Registry<'_>) -> Outcome {
     let subject = call.subject_with(Scope::Administer)?;
-    let (level, edits) = registry.set_level(subject, &only_setting(call, "compatibility")?)?;
+    let (level, edits) = Registry::set_level(subject, &only_setting(call, "compatibility")?)?;
     Ok(Reply::after(edits, &json!({ "compatibility": level })))
 }
 

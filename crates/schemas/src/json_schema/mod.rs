@@ -1,5 +1,9 @@
 //! The columns of a JSON Schema. Its values are JSON already, and are not validated.
 
+mod compatibility;
+mod containers;
+mod forms;
+
 use serde_json::Value;
 
 use crate::column::{self, Column, Layout};
@@ -108,7 +112,10 @@ impl JsonSchema {
     fn find<'s>(&'s self, mut document: &'s Value, reference: &str) -> Option<Type<'s>> {
         let (name, pointer) = reference.split_once('#').unwrap_or((reference, ""));
         if !name.is_empty() {
-            document = &self.imports.iter().find(|(known, _)| known == name)?.1;
+            let documents = self.imports.iter().map(|(_, import)| import).chain([&self.root]);
+            let by_id = || documents.into_iter().find(|own| own["$id"] == name || own["id"] == name);
+            let by_name = self.imports.iter().find(|(known, _)| known == name).map(|(_, import)| import);
+            document = by_name.or_else(by_id)?;
         }
         Some(Type { document, json: document.pointer(pointer)? })
     }

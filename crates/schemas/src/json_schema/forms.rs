@@ -1,0 +1,155 @@
+//! `Form`: what a JSON schema demands at its outermost level. A schema with several kinds of keywords demands each of them.
+
+use serde_json::Value;
+
+use crate::json_schema::{INDIRECTIONS_MAX, JsonSchema, Type};
+
+/// The keywords that imply a type, in a schema that names none.
+const IMPLIED_TYPES: [(&str, &[&str]); 4] = [
+    (
+        "object",
+        &[
+            "properties",
+            "required",
+            "additionalProperties",
+            "patternProperties",
+            "unevaluatedProperties",
+            "minProperties",
+            "maxProperties",
+            "dependencies",
+            "dependentRequired",
+            "dependentSchemas",
+        ],
+    ),
+    (
+        "array",
+        &[
+            "items",
+            "prefixItems",
+            "additionalItems",
+            "unevaluatedItems",
+            "minItems",
+            "maxItems",
+            "uniqueItems",
+        ],
+    ),
+    ("number", &["minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum", "multipleOf"]),
+    ("string", &["minLength", "maxLength", "pattern"]),
+];
+
+/// A schema, or one kind of its keywords.
+#[derive(Clone, Copy)]
+pub(super) struct Node<'s> {
+    schema: &'s JsonSchema,
+    own: Type<'s>,
+    part: Part<'s>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Part<'s> {
+    Whole,
+    Keyword(&'static str),
+    /// The keywords for values of this type.
+    Typed(&'s str),
+}
+
+pub(super) enum Form<'s> {
+    Anything,
+    Nothing,
+    /// A `$ref` to a document that was not registered as a reference.
+    Unresolved(&'s str),
+    Enum(&'s [Value]),
+    Not(Node<'s>),
+    AllOf(Vec<Node<'s>>),
+    AnyOf(Vec<Node<'s>>),
+    OneOf(Vec<Node<'s>>),
+    Typed(&'s str),
+}
+
+impl<'s> Node<'s> {
+    pub(super) fn root(schema: &'s JsonSchema) -> Node<'s> {
+        Node { schema, own: Type { document: &schema.root, json: &schema.root }, part: Part::Whole }
+    }
+
+    pub(super) fn json(self) -> &'s Value {
+        self.own.json
+    }
+
+    pub(super) fn key(self) -> (*const Value, Part<'s>) {
+        (self.own.json, self.part)
+    }
+
+    /// Returns a schema within this one. A missing one, which is null, allows anything.
+    pub(super) fn child(self, json: &'s Value) -> Node<'s> {
+        Node { own: Type { json, ..self.own }, part: Part::Whole, ..self }
+    }
+
+    /// Follows `$ref`s, and combinations with only one member.
+    pub(super) fn simplified(mut self) -> (Node<'s>, Form<'s>) {
+        for _ in 0..INDIRECTIONS_MAX {
+            if let (Part::Whole, Some(reference)) = (self.part, self.json()["$ref"].as_str()) {
+                let Some(own) = self.schema.find(self.own.document, reference) else {
+                    return (self, Form::Unresolved(reference));
+                };
+                self.own = own;
+                continue;
+            }
+            match self.form() {
+                Form::AllOf(members) | Form::AnyOf(members) | Form::OneOf(members)
+                    if let [only] = members[..] =>
+                {
+                    self = only;
+                }
+                form => return (self, form),
+            }
+        }
+        (self, Form::Anything)
+    }
+
+    fn form(self) -> Form<'s> {
+        let json = self.json();
+        let members = |key: &str| list(&json[key]).iter().map(|member| self.child(member)).collect();
+        match self.part {
+            Part::Whole if *json == false => Form::Nothing,
+            Part::Whole => match self.parts() {
+                parts if parts.is_empty() => Form::Anything,
+                parts => Form::AllOf(parts.into_iter().map(|part| Node { part, ..self }).collect()),
+            },
+            Part::Typed(name) => Form::Typed(name),
+            Part::Keyword("const") => Form::Enum(std::slice::from_ref(&json["const"])),
+            Part::Keyword("enum") => Form::Enum(list(&json["enum"])),
+            Part::Keyword("not") => Form::Not(self.child(&json["not"])),
+            Part::Keyword("allOf") => Form::AllOf(members("allOf")),
+            Part::Keyword("anyOf") => Form::AnyOf(members("anyOf")),
+            Part::Keyword("oneOf") => Form::OneOf(members("oneOf")),
+            Part::Keyword(_) => {
+                let names = match &json["type"] {
+                    Value::Array(names) => names.as_slice(),
+                    name => std::slice::from_ref(name),
+                };
+                Form::AnyOf(
+                    names
+                        .iter()
+                        .filter_map(Value::as_str)
+                        .map(|name| Node { part: Part::Typed(name), ..self })
+                        .collect(),
+                )
+            }
+        }
+    }
+
+    fn parts(self) -> Vec<Part<'s>> {
+        let has = |key: &&str| self.json().get(key).is_some();
+        let keywords = ["type", "const", "enum", "not", "allOf", "anyOf", "oneOf"];
+        let mut parts: Vec<Part<'s>> = keywords.into_iter().filter(has).map(Part::Keyword).collect();
+        if !has(&"type") {
+            let implied = IMPLIED_TYPES.iter().filter(|(_, keywords)| keywords.iter().any(has));
+            parts.extend(implied.map(|(name, _)| Part::Typed(name)));
+        }
+        parts
+    }
+}
+
+pub(super) fn list(json: &Value) -> &[Value] {
+    json.as_array().map(Vec::as_slice).unwrap_or_default()
+}
