@@ -123,6 +123,11 @@ groups:
         for: 1m
         labels: {severity: ticket}
         annotations: {code: records_undecoded, summary: "Records of {{ with $labels.stream }}the stream {{ . }}{{ else }}a stream{{ end }} on {{ $labels.instance }} were stored undecoded"}
+      - alert: LogholdCompactionOff
+        expr: loghold_stream_condition{code="compaction_off"} > 0 or on (job, instance) loghold_condition{code="compaction_off"} > 0
+        for: 1m
+        labels: {severity: ticket}
+        annotations: {code: compaction_off, summary: "The log of {{ with $labels.stream }}the topic {{ . }}{{ else }}a topic{{ end }} on {{ $labels.instance }} is large, and is not compacted"}
       - alert: LogholdFilesMissing
         expr: loghold_stream_condition{code="files_missing"} > 0 or on (job, instance) loghold_condition{code="files_missing"} > 0
         for: 1m

@@ -32,24 +32,27 @@ pub enum ApiKey {
     OffsetForLeaderEpoch = 23,
     DescribeConfigs = 32,
     AlterConfigs = 33,
+    DescribeLogDirs = 35,
     SaslAuthenticate = 36,
     CreatePartitions = 37,
     DeleteGroups = 42,
     IncrementalAlterConfigs = 44,
     OffsetDelete = 47,
     DescribeCluster = 60,
+    ConsumerGroupHeartbeat = 68,
+    ConsumerGroupDescribe = 69,
 }
 
 /// Each supported API with its minimum and maximum version.
 ///
 /// Clients infer features from these ranges. librdkafka sends an old message format unless Fetch v4 is supported. It
 /// silently disables compression unless Produce v0, Fetch v10 and `FindCoordinator` v0 are. kafka-python fails
-/// on a `DescribeCluster` response before v1.
-pub(crate) const SUPPORTED_VERSIONS: [(ApiKey, i16, i16); 28] = [
+/// on a `DescribeCluster` response before v1. librdkafka cannot look topics up by their id before `Metadata` v12.
+pub(crate) const SUPPORTED_VERSIONS: [(ApiKey, i16, i16); 31] = [
     (ApiKey::Produce, 0, 8),
     (ApiKey::Fetch, 4, 11),
-    (ApiKey::ListOffsets, 1, 5),
-    (ApiKey::Metadata, 0, 9),
+    (ApiKey::ListOffsets, 1, 7),
+    (ApiKey::Metadata, 0, 12),
     (ApiKey::OffsetCommit, 2, 7),
     (ApiKey::OffsetFetch, 1, 5),
     (ApiKey::FindCoordinator, 0, 2),
@@ -58,7 +61,7 @@ pub(crate) const SUPPORTED_VERSIONS: [(ApiKey, i16, i16); 28] = [
     (ApiKey::LeaveGroup, 0, 3),
     (ApiKey::SyncGroup, 0, 3),
     (ApiKey::DescribeGroups, 0, 4),
-    (ApiKey::ListGroups, 0, 2),
+    (ApiKey::ListGroups, 0, 5),
     (ApiKey::SaslHandshake, 0, 1),
     (ApiKey::ApiVersions, 0, 2),
     (ApiKey::CreateTopics, 0, 4),
@@ -66,14 +69,17 @@ pub(crate) const SUPPORTED_VERSIONS: [(ApiKey, i16, i16); 28] = [
     (ApiKey::DeleteRecords, 0, 1),
     (ApiKey::InitProducerId, 0, 1),
     (ApiKey::OffsetForLeaderEpoch, 0, 3),
-    (ApiKey::DescribeConfigs, 0, 2),
+    (ApiKey::DescribeConfigs, 0, 3),
     (ApiKey::AlterConfigs, 0, 1),
+    (ApiKey::DescribeLogDirs, 0, 1),
     (ApiKey::SaslAuthenticate, 0, 1),
     (ApiKey::CreatePartitions, 0, 1),
     (ApiKey::DeleteGroups, 0, 1),
     (ApiKey::IncrementalAlterConfigs, 0, 0),
     (ApiKey::OffsetDelete, 0, 0),
     (ApiKey::DescribeCluster, 0, 1),
+    (ApiKey::ConsumerGroupHeartbeat, 0, 1),
+    (ApiKey::ConsumerGroupDescribe, 0, 1),
 ];
 
 /// The `endpoint_type` of `DescribeCluster` that stands for brokers.

@@ -7,14 +7,14 @@
 //! | [`Batch`], [`BatchWriter`] | decoding produced record batches, and encoding fetched ones |
 //! | [`ErrorCode`], [`KafkaError`] | error codes and messages |
 //!
-//! Only non-flexible versions (without tagged fields) are supported, which all current clients accept. The exceptions are
-//! `Metadata` v9, without which clients ignore leader epochs, and `DescribeCluster`, which sarama sends even if the broker
-//! does not list it. Lengths and counts from the wire are checked against the remaining input before any memory is
-//! allocated for them.
+//! Flexible versions (with tagged fields) are supported only where a feature needs them, because all current clients accept
+//! the others. Lengths and counts from the wire are checked against the remaining input before any memory is allocated for
+//! them.
 
 mod api;
 mod batch;
 mod compression;
+mod consumer_group;
 mod error;
 mod fetch;
 mod read;
@@ -27,6 +27,10 @@ mod write;
 
 pub use api::{ApiKey, RequestHeader};
 pub use batch::{Batch, BatchWriter, ProducerSequence, Record, Records};
+pub use consumer_group::{
+    AssignedTopic, ConsumerHeartbeat, ConsumerHeartbeatResponse, DescribedConsumer, DescribedConsumerGroup,
+    TopicId,
+};
 pub use error::{ErrorCode, KafkaError};
 pub use fetch::{FetchPartition, FetchRequest, FetchTopic};
 pub use request::{
@@ -36,9 +40,9 @@ pub use request::{
 pub use response::{
     BrokerAddress, CommittedOffset, ConfigEntry, DescribedGroup, DescribedMember, EpochEndOffset,
     FetchedPartition, FetchedTopic, JoinGroupError, JoinGroupMember, JoinGroupResponse, LeftMember,
-    ListedOffset, Response, TopicMetadata,
+    ListedGroup, ListedOffset, Response, TopicMetadata,
 };
-pub use subscription::{CONSUMER_PROTOCOL_TYPE, subscribed_topics};
+pub use subscription::{CONSUMER_PROTOCOL_TYPE, encode_assignment, encode_subscription, subscribed_topics};
 
 /// A value per partition, grouped by topic: `(topic name, [(partition index, value)])`.
 pub type PerPartition<T> = Vec<(String, Vec<(i32, T)>)>;

@@ -90,6 +90,10 @@ impl Reader {
         self.bytes.try_get_i64().map_err(truncated_error)
     }
 
+    pub(crate) fn uuid(&mut self) -> KafkaResult<u128> {
+        self.bytes.try_get_u128().map_err(truncated_error)
+    }
+
     /// Reads a field that was added in `version`. Returns `None` for older requests.
     pub(crate) fn since_version<T>(
         &mut self,
@@ -179,7 +183,12 @@ impl Reader {
     ) -> KafkaResult<Option<PerPartition<T>>> {
         self.nullable_array(|reader| {
             let name = reader.string()?;
-            let partitions = reader.array(|reader| Ok((reader.i32()?, fields(reader)?)))?;
+            let partitions = reader.array(|reader| {
+                let partition = (reader.i32()?, fields(reader)?);
+                reader.skip_tags()?;
+                Ok(partition)
+            })?;
+            reader.skip_tags()?;
             Ok((name, partitions))
         })
     }

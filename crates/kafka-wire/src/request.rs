@@ -3,8 +3,9 @@
 use bytes::Bytes;
 
 use crate::api::BROKER_ENDPOINT_TYPE;
+use crate::consumer_group::{ConsumerHeartbeat, TopicId, read_heartbeat};
 use crate::fetch::{FetchRequest, read_fetch_request};
-use crate::read::Reader;
+use crate::read::{Reader, required};
 use crate::{ApiKey, ErrorCode, KafkaResult, PerPartition};
 
 /// A decoded request of any supported version.
@@ -18,9 +19,10 @@ pub enum Request {
     SaslAuthenticate {
         message: Bytes,
     },
-    /// `topics: None` requests all topics.
+    /// `topics: None` requests all topics. `ids` has those that are requested by their id.
     Metadata {
         topics: Option<Vec<String>>,
+        ids: Vec<TopicId>,
         allow_auto_create: bool,
     },
     /// `is_for_brokers` is false if the client requests another endpoint type, such as the controllers.
@@ -71,7 +73,7 @@ pub enum Request {
     },
     Fetch(FetchRequest),
     /// `timestamps` has, for each partition, the time in milliseconds whose offset is requested, -1 for the latest
-    /// offset, or -2 for the earliest.
+    /// offset, -2 for the earliest, or -3 for that of the greatest timestamp.
     ListOffsets {
         timestamps: PerPartition<i64>,
     },
@@ -99,7 +101,19 @@ pub enum Request {
         group: String,
         topics: Option<PerPartition<()>>,
     },
-    ListGroups,
+    /// An empty filter matches all groups.
+    ListGroups {
+        states: Vec<String>,
+        types: Vec<String>,
+    },
+    ConsumerGroupHeartbeat(ConsumerHeartbeat),
+    ConsumerGroupDescribe {
+        groups: Vec<String>,
+    },
+    /// `topics: None` requests all topics.
+    DescribeLogDirs {
+        topics: Option<PerPartition<()>>,
+    },
     DescribeGroups {
         groups: Vec<String>,
     },
@@ -257,15 +271,7 @@ impl Request {
                 Request::Produce { acks, batches: reader.topics(Reader::shared_bytes)? }
             }
             ApiKey::Fetch => Request::Fetch(read_fetch_request(reader)?),
-            ApiKey::ListOffsets => {
-                let _replica_id = reader.i32()?;
-                let _isolation_level = reader.since_version(2, Reader::i8)?;
-                let times = reader.topics(|reader| {
-                    let _current_leader_epoch = reader.since_version(4, Reader::i32)?;
-                    reader.i64()
-                })?;
-                Request::ListOffsets { timestamps: times }
-            }
+            ApiKey::ListOffsets => read_list_offsets(reader)?,
             ApiKey::FindCoordinator => {
                 let _key = reader.nullable_string()?;
                 Request::FindCoordinator {
@@ -294,7 +300,15 @@ impl Request {
             ApiKey::OffsetFetch => {
                 Request::OffsetFetch { group: reader.string()?, topics: reader.nullable_topics(|_| Ok(()))? }
             }
-            ApiKey::ListGroups => Request::ListGroups,
+            ApiKey::ListGroups => read_list_groups(reader)?,
+            ApiKey::ConsumerGroupHeartbeat => Request::ConsumerGroupHeartbeat(read_heartbeat(reader)?),
+            ApiKey::ConsumerGroupDescribe => {
+                reader.enable_flexible()?;
+                Request::ConsumerGroupDescribe { groups: reader.array(Reader::string)? }
+            }
+            ApiKey::DescribeLogDirs => {
+                Request::DescribeLogDirs { topics: reader.nullable_topics(|_| Ok(()))? }
+            }
             ApiKey::DescribeGroups => Request::DescribeGroups { groups: reader.array(Reader::string)? },
             ApiKey::DeleteGroups => Request::DeleteGroups { groups: reader.array(Reader::string)? },
         })
@@ -303,19 +317,45 @@ impl Request {
 
 fn read_metadata(reader: &mut Reader) -> KafkaResult<Request> {
     reader.since_version(9, Reader::enable_flexible)?;
-    let mut topics = reader.nullable_array(|reader| {
-        let name = reader.string()?;
+    let mut ids = Vec::new();
+    let names = reader.nullable_array(|reader| {
+        let id = reader.since_version(10, Reader::uuid)?.filter(|id| *id != 0);
+        // Beside an id, clients send a name that is null or empty.
+        let name = reader.nullable_string()?.filter(|name| id.is_none() || !name.is_empty());
         reader.skip_tags()?;
+        if name.is_none() {
+            ids.push(required(id)?);
+        }
         Ok(name)
     })?;
+    let mut topics: Option<Vec<String>> = names.map(|names| names.into_iter().flatten().collect());
     // In version 0, an empty array requests all topics.
     if reader.version() <= 0 && topics.as_ref().is_some_and(Vec::is_empty) {
         topics = None;
     }
     Ok(Request::Metadata {
         topics,
+        ids,
         allow_auto_create: reader.since_version(4, Reader::bool)?.unwrap_or(true),
     })
+}
+
+fn read_list_offsets(reader: &mut Reader) -> KafkaResult<Request> {
+    reader.since_version(6, Reader::enable_flexible)?;
+    let _replica_id = reader.i32()?;
+    let _isolation_level = reader.since_version(2, Reader::i8)?;
+    let timestamps = reader.topics(|reader| {
+        let _current_leader_epoch = reader.since_version(4, Reader::i32)?;
+        reader.i64()
+    })?;
+    Ok(Request::ListOffsets { timestamps })
+}
+
+fn read_list_groups(reader: &mut Reader) -> KafkaResult<Request> {
+    reader.since_version(3, Reader::enable_flexible)?;
+    let states = reader.since_version(4, |reader| reader.array(Reader::string))?.unwrap_or_default();
+    let types = reader.since_version(5, |reader| reader.array(Reader::string))?.unwrap_or_default();
+    Ok(Request::ListGroups { states, types })
 }
 
 fn read_describe_cluster(reader: &mut Reader) -> KafkaResult<Request> {

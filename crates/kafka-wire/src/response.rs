@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::api::{BROKER_ENDPOINT_TYPE, SUPPORTED_VERSIONS};
+use crate::consumer_group::{self, ConsumerHeartbeatResponse, DescribedConsumerGroup, TopicId};
 use crate::write::Writer;
 use crate::{ConfigResource, ErrorCode, KafkaResult, PerPartition};
 
@@ -16,7 +17,7 @@ const CLUSTER_ID: &str = "loghold";
 const NONE: i32 = -1;
 
 /// The value of `authorized_operations` fields when the operations are not reported.
-const AUTHORIZED_OPERATIONS_OMITTED: i32 = i32::MIN;
+pub(crate) const AUTHORIZED_OPERATIONS_OMITTED: i32 = i32::MIN;
 
 /// A response that can be encoded in any supported version.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,9 +26,11 @@ pub enum Response {
     ApiVersions(KafkaResult<()>),
     SaslHandshake(KafkaResult<()>),
     SaslAuthenticate(KafkaResult<()>),
+    /// `unknown_ids` has the requested ids that belong to no topic.
     Metadata {
         node: BrokerAddress,
         topics: Vec<(String, KafkaResult<TopicMetadata>)>,
+        unknown_ids: Vec<TopicId>,
     },
     DescribeCluster(KafkaResult<BrokerAddress>),
     CreateTopics(Vec<(String, KafkaResult<()>)>),
@@ -61,8 +64,11 @@ pub enum Response {
         status: KafkaResult<()>,
         offsets: PerPartition<KafkaResult<CommittedOffset>>,
     },
-    /// Pairs of group id and protocol type.
-    ListGroups(KafkaResult<Vec<(String, String)>>),
+    ListGroups(KafkaResult<Vec<ListedGroup>>),
+    ConsumerGroupHeartbeat(KafkaResult<ConsumerHeartbeatResponse>),
+    ConsumerGroupDescribe(Vec<(String, KafkaResult<DescribedConsumerGroup>)>),
+    /// The size of each partition in bytes.
+    DescribeLogDirs(PerPartition<i64>),
     DescribeGroups(Vec<(String, KafkaResult<DescribedGroup>)>),
     DeleteGroups(Vec<(String, KafkaResult<()>)>),
 }
@@ -79,6 +85,8 @@ pub struct BrokerAddress {
 /// One topic of a `Metadata` response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopicMetadata {
+    /// The topic's id.
+    pub id: TopicId,
     /// The partition count.
     pub partitions: i32,
     /// The leader epoch, which all partitions share.
@@ -187,6 +195,19 @@ pub struct JoinGroupMember {
     pub metadata: Bytes,
 }
 
+/// One group of a `ListGroups` response.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListedGroup {
+    /// The group id.
+    pub name: String,
+    /// The protocol type, such as `consumer`.
+    pub protocol_type: String,
+    /// The group state, such as `Stable`.
+    pub state: &'static str,
+    /// The group protocol: `classic` or `consumer`.
+    pub kind: &'static str,
+}
+
 /// One group of a `DescribeGroups` response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DescribedGroup {
@@ -233,7 +254,9 @@ impl Response {
             Response::SaslAuthenticate(result) => {
                 out.error_code(result).error_message(result).bytes(b"").since_version(1, |out| out.i64(0))
             }
-            Response::Metadata { node, topics } => write_metadata(out, node, topics),
+            Response::Metadata { node, topics, unknown_ids } => {
+                write_metadata(out, node, topics, unknown_ids)
+            }
             Response::DescribeCluster(result) => write_describe_cluster(out, result),
             Response::CreateTopics(topics) => {
                 out.throttle_time_since(2).array(topics, |out, (name, result)| {
@@ -279,7 +302,7 @@ impl Response {
                     let (name, partitions) = &**topic;
                     out.topic(name, partitions, write_fetched_partition)
                 }),
-            Response::ListOffsets(topics) => out.throttle_time_since(2).topics(topics, write_listed_offset),
+            Response::ListOffsets(topics) => write_list_offsets(out, topics),
             Response::FindCoordinator(result) => write_find_coordinator(out.throttle_time_since(1), result),
             Response::JoinGroup(result) => write_join_group(out.throttle_time_since(2), result),
             Response::SyncGroup(assignment) => out
@@ -293,12 +316,10 @@ impl Response {
                 .throttle_time_since(3)
                 .topics(offsets, write_committed_offset)
                 .since_version(2, |out| out.error_code(all)),
-            Response::ListGroups(groups) => out
-                .throttle_time_since(1)
-                .error_code(groups)
-                .array(groups.as_deref().unwrap_or_default(), |out, (name, kind)| {
-                    out.string(name).string(kind)
-                }),
+            Response::ListGroups(groups) => write_list_groups(out, groups),
+            Response::ConsumerGroupHeartbeat(result) => consumer_group::write_heartbeat(out, result),
+            Response::ConsumerGroupDescribe(groups) => consumer_group::write_groups(out, groups),
+            Response::DescribeLogDirs(sizes) => write_log_dirs(out, sizes),
             Response::DescribeGroups(groups) => out
                 .throttle_time_since(1)
                 .array(groups, |out, (name, result)| write_described_group(out, name, result)),
@@ -320,16 +341,24 @@ fn write_metadata<'w>(
     out: &'w mut Writer,
     node: &BrokerAddress,
     topics: &[(String, KafkaResult<TopicMetadata>)],
+    unknown_ids: &[TopicId],
 ) -> &'w mut Writer {
     out.since_version(9, Writer::enable_flexible).throttle_time_since(3);
     out.array(&[node], |out, node| {
         write_broker(out, node).since_version(1, |out| out.nullable_string(None)).empty_tags()
     });
     out.since_version(2, |out| out.string(CLUSTER_ID)).since_version(1, |out| out.i32(BROKER_ID));
-    out.array(topics, |out, (name, result)| {
-        let TopicMetadata { partitions, leader_epoch: epoch } =
-            *result.as_ref().unwrap_or(&TopicMetadata { partitions: 0, leader_epoch: NONE });
-        out.error_code(result).string(name).since_version(1, |out| out.bool(false));
+
+    let unknown = Err(ErrorCode::UnknownTopicId.with_message(""));
+    let named = topics.iter().map(|(name, result)| (Some(name.as_str()), 0, result));
+    let all: Vec<_> = named.chain(unknown_ids.iter().map(|id| (None, *id, &unknown))).collect();
+    out.array(&all, |out, &(name, requested_id, result)| {
+        let TopicMetadata { id, partitions, leader_epoch: epoch } = *result
+            .as_ref()
+            .unwrap_or(&TopicMetadata { id: requested_id, partitions: 0, leader_epoch: NONE });
+        let name = name.or(out.is_before_version(12).then_some(""));
+        out.error_code(result).nullable_string(name).since_version(10, |out| out.uuid(id));
+        out.since_version(1, |out| out.bool(false));
         out.array(&(0..partitions).collect::<Vec<_>>(), |out, index| {
             out.i16(0).i32(*index).i32(BROKER_ID).since_version(7, |out| out.i32(epoch));
             // The replicas, the in-sync replicas, and the offline replicas.
@@ -345,8 +374,40 @@ fn write_metadata<'w>(
     let partitions = |(_, listed): &(String, KafkaResult<TopicMetadata>)| {
         listed.as_ref().map_or(0, |listed| listed.partitions.unsigned_abs() as usize)
     };
-    out.since_version(8, |out| out.i32(AUTHORIZED_OPERATIONS_OMITTED))
-        .padding_tag(topics.iter().map(|topic| 48 + 16 * partitions(topic)).sum())
+    if out.is_before_version(11) {
+        out.since_version(8, |out| out.i32(AUTHORIZED_OPERATIONS_OMITTED));
+    }
+    out.padding_tag(48 * all.len() + 16 * topics.iter().map(partitions).sum::<usize>())
+}
+
+fn write_list_offsets<'w>(
+    out: &'w mut Writer,
+    topics: &PerPartition<KafkaResult<ListedOffset>>,
+) -> &'w mut Writer {
+    out.since_version(6, Writer::enable_flexible)
+        .throttle_time_since(2)
+        .topics(topics, write_listed_offset)
+        .empty_tags()
+}
+
+fn write_list_groups<'w>(out: &'w mut Writer, groups: &KafkaResult<Vec<ListedGroup>>) -> &'w mut Writer {
+    out.since_version(3, Writer::enable_flexible).throttle_time_since(1).error_code(groups);
+    out.array(groups.as_deref().unwrap_or_default(), |out, group| {
+        out.string(&group.name).string(&group.protocol_type).since_version(4, |out| out.string(group.state));
+        out.since_version(5, |out| out.string(group.kind)).empty_tags()
+    });
+    out.empty_tags()
+}
+
+/// The broker has one log directory. Its path is not shown to clients.
+fn write_log_dirs<'w>(out: &'w mut Writer, sizes: &PerPartition<i64>) -> &'w mut Writer {
+    let offset_lag = 0;
+    let is_future = false;
+    out.throttle_time_since(0).array(&[sizes], |out, sizes| {
+        out.i16(0)
+            .string("/streams")
+            .topics(sizes, |out, size| out.i64(*size).i64(offset_lag).bool(is_future))
+    })
 }
 
 fn write_start_offset<'w>(out: &'w mut Writer, start: &KafkaResult<i64>) -> &'w mut Writer {
@@ -376,6 +437,8 @@ fn write_resource_configs<'w>(
     /// Values of the `config_source` field.
     const OF_TOPIC: i8 = 1;
     const DEFAULT: i8 = 5;
+    /// The `config_type` that says nothing.
+    const UNKNOWN_TYPE: i8 = 0;
     out.error_code(result).error_message(result).i8(kind).string(name).array(
         result.as_deref().unwrap_or_default(),
         |out, config| {
@@ -387,7 +450,8 @@ fn write_resource_configs<'w>(
             } else {
                 out.i8(if config.is_override { OF_TOPIC } else { DEFAULT })
             };
-            out.bool(is_sensitive).since_version(1, Writer::empty_array)
+            out.bool(is_sensitive).since_version(1, Writer::empty_array);
+            out.since_version(3, |out| out.i8(UNKNOWN_TYPE).nullable_string(None))
         },
     )
 }

@@ -22,6 +22,13 @@ impl Writer {
         writer
     }
 
+    /// Encodes a structure that the protocol carries as opaque bytes.
+    pub(crate) fn embedded(write: impl FnOnce(&mut Writer) -> &mut Writer) -> Vec<u8> {
+        let mut writer = Writer { bytes: Vec::new(), version: 0, is_flexible: false };
+        write(&mut writer);
+        writer.bytes
+    }
+
     pub(crate) fn finish(mut self) -> Vec<u8> {
         let len = length(self.bytes.len() - 4).to_be_bytes();
         self.bytes.splice(..4, len);
@@ -85,6 +92,10 @@ impl Writer {
 
     pub(crate) fn i64(&mut self, number: i64) -> &mut Writer {
         self.put(&number.to_be_bytes())
+    }
+
+    pub(crate) fn uuid(&mut self, id: u128) -> &mut Writer {
+        self.put(&id.to_be_bytes())
     }
 
     pub(crate) fn bytes(&mut self, bytes: &[u8]) -> &mut Writer {
@@ -166,6 +177,8 @@ impl Writer {
         partitions: &[(i32, T)],
         fields: impl for<'w> Fn(&'w mut Writer, &T) -> &'w mut Writer,
     ) -> &mut Writer {
-        self.string(name).array(partitions, |out, (index, partition)| fields(out.i32(*index), partition))
+        self.string(name)
+            .array(partitions, |out, (index, partition)| fields(out.i32(*index), partition).empty_tags())
+            .empty_tags()
     }
 }

@@ -42,6 +42,8 @@ pub enum ConditionKind {
     /// Retention is suspended, because the stream's own retention setting has gone missing, and the default would
     /// delete more.
     RetentionSuspended,
+    /// A large topic of an earlier version has the cleanup policy `compact`, and keeps its whole log.
+    CompactionOff,
     /// A relay (which forwards the log to NATS `JetStream`) has records to send, but its position does not advance.
     RelayStuck,
     /// A consumer has records to read, but its position does not advance.

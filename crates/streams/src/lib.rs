@@ -6,6 +6,7 @@
 //! | [`Streams`] | all streams of a process, and the write path that every [`Change`] takes |
 //! | [`Stream`] | one log with its tables: reads, statistics and health [`Condition`]s |
 //! | [`NamedStream`] | what only a stream with a name has: its table, partitions, settings and erasures |
+//! | [`Topic`], [`Base`] | a stream as Kafka clients see it, and its compacted records |
 //! | [`NodeConfig`], [`StreamDefaults`], [`Setting`] | where named streams are stored, and their settings |
 //! | [`DefinitionMap`], [`EditDefinitions`] | the schemas and views of the namespace |
 //! | [`Output`] | the dataset that a plan derives from a stream: its snapshots and its sealer |
@@ -14,6 +15,7 @@
 //! | [`back_up`] | online backup of a data directory |
 //! | [`Error`] | why a call fails |
 
+mod base;
 mod catalog;
 mod condition;
 mod error;
@@ -51,6 +53,8 @@ pub use crate::metadata::settings::{
 pub use crate::metadata::store::folders_of_tables;
 pub use crate::node::standby::{OwnerStatus, Standby, StartRole, Unanswered};
 pub use crate::stream::deletion::unreadable::UnreadableRecords;
+pub use base::Base;
+pub use base::segment::{Segment, SegmentRecords, TopicRecord};
 pub use catalog::{Catalog, CatalogBucket, Namespace, OpenTable, path_in};
 pub use condition::{Condition, ConditionKind};
 pub use error::{
@@ -85,7 +89,7 @@ pub use stream::stats::StreamStats;
 pub use stream::table::StreamInfo;
 pub use stream::topics::offsets::{GroupCommitted, GroupPosition, OffsetCommit};
 pub use stream::topics::readers::ClientKey;
-pub use stream::topics::topic::Topic;
+pub use stream::topics::topic::{Topic, Visit};
 pub use stream::{NamedStream, SingleLogConfig, Stream};
 pub use task::{Task, blocking};
 pub use write::consumers::{

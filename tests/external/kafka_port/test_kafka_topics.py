@@ -175,9 +175,10 @@ def test_many_topics_with_short_names_are_listed(daemon: Daemon) -> None:
     assert len(AdminClient(BROKER).list_topics(timeout=RUN_SECONDS_MAX).topics) == 21
 
 
-def test_a_compacted_topic_keeps_every_record(idle: Daemon) -> None:
+def test_a_compacted_topic_without_log_compaction_keeps_every_record(idle: Daemon) -> None:
     idle.serve("--keep", "1s", "--expire", "2s", "--seal-after", "1s")
     make("t", cleanup_policy="compact", retention_ms="1000")
+    idle.run("stream", "set", "t", "log-compaction=off")
     send("t", *numbered(range(3)))
     send("plain", *numbered(range(3)))
     erased = idle.run("stream", "erase", "t", "--yes", stdin=b"2")
@@ -253,7 +254,7 @@ def test_the_settings_of_a_topic_are_those_of_its_stream(idle: Daemon) -> None:
     with pytest.deprecated_call():
         [answer] = admin.alter_configs([ConfigResource("topic", "t", {"cleanup.policy": "compact,delete"})]).values()
     answer.result(RUN_SECONDS_MAX)
-    assert stored() == {"expire": "30d 00h", "keep": "7d", "seal-after": "1m", "partitions": "6", "cleanup-policy": "compact,delete"}
+    assert stored() == {"expire": "30d 00h", "keep": "7d", "seal-after": "1m", "partitions": "6", "cleanup-policy": "compact,delete", "log-compaction": "on"}
 
 
 def test_a_full_response_does_not_wait(daemon: Daemon) -> None:

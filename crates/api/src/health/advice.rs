@@ -11,6 +11,8 @@ const TAKE_OVER_ADVICE: &str = "If the log was moved, move it back. If it cannot
     repair` does not help, move it elsewhere. If it was lost, restored from a backup or forcibly truncated, \
     start the server once with `--take-over`, which keeps the records of both the log and the table.";
 
+const UNREADABLE_ADVICE: &str = r#"A corrupt or missing `stream.json` is restored from the store as soon as the store is reachable. If the store has no copy, write `{"name":"NAME","pins":[]}` to the file, with the stream's name. After that, or after fixing any other cause, restart the server."#;
+
 impl From<Condition> for HealthCondition {
     fn from(condition: Condition) -> HealthCondition {
         let Condition { kind, message, stream, consumer, needs_take_over } = condition;
@@ -74,10 +76,7 @@ fn general_advice(kind: ConditionKind) -> (&'static str, &'static str) {
         ConditionKind::TablePaused => {
             ("table_paused", "Give the server more memory, and run `loghold stream resume`.")
         }
-        ConditionKind::StreamUnreadable => (
-            "table_failing",
-            r#"A corrupt or missing `stream.json` is restored from the store as soon as the store is reachable. If the store has no copy, write `{"name":"NAME","pins":[]}` to the file, with the stream's name. After that, or after fixing any other cause, restart the server."#,
-        ),
+        ConditionKind::StreamUnreadable => ("table_failing", UNREADABLE_ADVICE),
         ConditionKind::FilesMissing => (
             "files_missing",
             "Restore the files from a backup, or discard their rows with `loghold store accept-loss URL`. \
@@ -93,6 +92,7 @@ fn general_advice(kind: ConditionKind) -> (&'static str, &'static str) {
             "If the clock is correct, run `loghold store accept-clock URL` with the URL of the table's \
              store.",
         ),
+        ConditionKind::CompactionOff => ("compaction_off", "Set `log-compaction` with `loghold stream set`."),
         ConditionKind::RetentionSuspended => {
             ("expiry_held", "Set the stream's retention with `loghold stream set`.")
         }
@@ -177,6 +177,10 @@ fn advice_for_stream(kind: ConditionKind, name: &str, consumer: Option<&str>) ->
             "Restore the object from a backup or an earlier object version, and restart the server. \
              Otherwise, run {accept_loss}, which lists the lost records and discards them. Sealed rows \
              remain in the table."
+        ),
+        ConditionKind::CompactionOff => format!(
+            "To keep only the last record of each key, run `loghold stream set {name} log-compaction=on`. The table \
+             keeps every row. `log-compaction=off` keeps the whole log, and ends this condition."
         ),
         ConditionKind::RetentionSuspended => format!(
             "If `--expire` should name this stream, correct that option. Otherwise, set its retention with \

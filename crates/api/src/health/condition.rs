@@ -17,7 +17,7 @@ const TICKET: &str = "ticket";
 pub const STANDBY_FAILING: &str = "standby_failing";
 
 /// Every condition code with its severity. Each code has a metric, even while the condition is inactive.
-pub const CONDITION_CODES: [(&str, &str); 46] = [
+pub const CONDITION_CODES: [(&str, &str); 47] = [
     ("disk_full", PAGE),
     ("disk_failed", PAGE),
     ("fetch_failed", TICKET),
@@ -46,6 +46,7 @@ pub const CONDITION_CODES: [(&str, &str); 46] = [
     ("upkeep_failing", TICKET),
     ("expiry_late", TICKET),
     ("expiry_held", TICKET),
+    ("compaction_off", TICKET),
     ("relay_stuck", PAGE),
     ("consumer_stuck", TICKET),
     ("namespace_lost", PAGE),

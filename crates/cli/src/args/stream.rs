@@ -132,10 +132,13 @@ Settings:
   seal-after  the maximum time until a record is flushed to the store
 
 Settings that affect only Kafka clients:
-  partitions       the topic's partition count; it can only increase
-  cleanup-policy   delete; compact, which keeps every record in the log; or compact,delete
-  batch-bytes      the maximum size of a producer batch
-  unknown-schemas  refuse or accept a record whose schema id is unknown
+  partitions           the topic's partition count; it can only increase
+  cleanup-policy       delete; compact, which keeps the last record of each key; or compact,delete
+  log-compaction       on, or off for a compacted topic that keeps its whole log
+  compaction-lag       the age up to which a record is not compacted
+  tombstone-retention  how long a tombstone stays after its first compaction
+  batch-bytes          the maximum size of a producer batch
+  unknown-schemas      refuse or accept a record whose schema id is unknown
 
 After a recovery has lost which files were loaded, load-progress=default lets append --resume send again.
 

@@ -128,7 +128,7 @@ fn one_command_erases_more_than_a_million_rows() {
 
 #[test]
 fn readers_skip_an_erased_record_also_after_a_restart_and_in_a_backup() {
-    for keep_log in ["stream set a cleanup-policy=compact", "tail a --consumer slow"] {
+    for keep_log in ["stream set a cleanup-policy=compact log-compaction=off", "tail a --consumer slow"] {
         let mut server = TestServer::start("");
         server.append_numbers("a", [1]);
         server.run(keep_log);

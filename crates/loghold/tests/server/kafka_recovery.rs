@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::harness::kafka::{EARLIEST, LATEST, batch};
+use crate::harness::kafka::{EARLIEST, LATEST, UNKNOWN_MEMBER_ID, batch};
 use crate::harness::{SEAL_AT_ONCE, TestServer};
 
 const UNSEALED: &str = "--seal-after 1h --keep all";
@@ -206,4 +206,17 @@ fn a_table_remembers_the_offsets_that_a_loss_has_skipped() {
     server.remove("data/streams/t/log");
     server.restart("--take-over");
     assert_eq!(server.kafka().list_offsets(&[(0, EARLIEST), (1, EARLIEST), (2, EARLIEST)]), next);
+}
+
+/// In `bases-1`, five records went to two partitions in turn, with one key each, and a sixth was erased. A member of the
+/// consumer protocol is in the group `g`.
+#[test]
+fn a_stored_base_and_a_stored_consumer_group_are_read() {
+    let mut server = TestServer::from_fixture("bases-1");
+    server.restart("");
+    let mut kafka = server.kafka();
+    assert_eq!([kafka.numbers(0, 0), kafka.numbers(1, 0)], [[(2, 4)], [(1, 3)]]);
+    assert_eq!(kafka.send(1, [5]), 3);
+    assert_eq!(server.record_ids("t"), json!([7]));
+    assert_eq!(kafka.try_commit("g", &[(0, 3)], ""), [UNKNOWN_MEMBER_ID]);
 }

@@ -135,9 +135,9 @@ fn lost_or_corrupt_definitions_fail_the_check_and_are_written_again_before_a_sto
 
         let newest = server.list("store/_definitions/default").pop().unwrap();
         if is_corrupt {
-            server.write(&newest, "damaged")
+            server.write(&newest, "damaged");
         } else {
-            server.remove(&newest)
+            server.remove(&newest);
         }
         let output = server.spawn(&check).exit(5);
         assert_contains(output.stdout + &output.stderr, "_definitions/default/");

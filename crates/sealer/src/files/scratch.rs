@@ -96,7 +96,8 @@ impl Scratch {
         Scratch { guard: Some(guard), ..self.clone() }
     }
 
-    pub(crate) fn memory(&self) -> &budget::MemoryPool {
+    /// Returns the memory pool that was given to [`Scratch::within`].
+    pub fn memory(&self) -> &budget::MemoryPool {
         &self.memory
     }
 

@@ -12,6 +12,8 @@ use crate::kafka::produce::BATCH_BYTES_MAX;
 const CLEANUP_POLICY: &str = "cleanup.policy";
 const RETENTION_MS: &str = "retention.ms";
 const RETENTION_BYTES: &str = "retention.bytes";
+const DELETE_RETENTION_MS: &str = "delete.retention.ms";
+const MIN_COMPACTION_LAG_MS: &str = "min.compaction.lag.ms";
 const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 const TIMESTAMP_TYPE: &str = "message.timestamp.type";
@@ -29,14 +31,12 @@ const IGNORED_STRING_CONFIGS: [&str; 9] = [
     "message.format.version",
     "preallocate",
 ];
-const IGNORED_NUMERIC_CONFIGS: [&str; 11] = [
-    "delete.retention.ms",
+const IGNORED_NUMERIC_CONFIGS: [&str; 9] = [
     "file.delete.delay.ms",
     "flush.messages",
     "flush.ms",
     "index.interval.bytes",
     "min.cleanable.dirty.ratio",
-    "min.compaction.lag.ms",
     "segment.bytes",
     "segment.index.bytes",
     "segment.jitter.ms",
@@ -79,11 +79,13 @@ pub(super) struct ConfigUpdate<'w> {
     default_retention: &'w [LogRetention],
     pub(super) partitions: u32,
     accepts_replicas: bool,
-    /// This and the next three fields are the topic configs that the client requested. `None` means unchanged.
+    /// This and the next fields are the topic configs that the client requested. `None` means unchanged.
     cleanup_policy: Option<String>,
     retention_ms: Option<Limit>,
     retention_bytes: Option<Limit>,
     max_message_bytes: Option<Limit>,
+    delete_retention_ms: Option<Limit>,
+    min_compaction_lag_ms: Option<Limit>,
 }
 
 fn is_overridden(settings: &EffectiveSettings, name: &str) -> bool {
@@ -133,6 +135,16 @@ pub(super) fn topic_configs(settings: &EffectiveSettings) -> Vec<ConfigEntry> {
             settings.batch_bytes_max.unwrap_or(u64::MAX).min(BATCH_BYTES_MAX as u64).to_string(),
             settings.batch_bytes_max.is_some(),
         ),
+        (
+            DELETE_RETENTION_MS,
+            milliseconds(settings.tombstone_retention).to_string(),
+            is_overridden(settings, "tombstone-retention"),
+        ),
+        (
+            MIN_COMPACTION_LAG_MS,
+            milliseconds(settings.compaction_lag).to_string(),
+            is_overridden(settings, "compaction-lag"),
+        ),
         (TIMESTAMP_TYPE, "CreateTime".to_owned(), false),
         (MIN_INSYNC_REPLICAS, "1".to_owned(), false),
     ];
@@ -170,6 +182,8 @@ impl<'w> ConfigUpdate<'w> {
             retention_ms: None,
             retention_bytes: None,
             max_message_bytes: None,
+            delete_retention_ms: None,
+            min_compaction_lag_ms: None,
         }
     }
 
@@ -179,6 +193,8 @@ impl<'w> ConfigUpdate<'w> {
         self.retention_ms = Some(Limit::Default);
         self.retention_bytes = Some(Limit::Default);
         self.max_message_bytes = Some(Limit::Default);
+        self.delete_retention_ms = Some(Limit::Default);
+        self.min_compaction_lag_ms = Some(Limit::Default);
     }
 
     /// Applies one config change. Unsupported configs are rejected rather than ignored, because the client may rely on
@@ -221,6 +237,8 @@ impl<'w> ConfigUpdate<'w> {
             (CLEANUP_POLICY, _) => self.cleanup_policy = Some(value.unwrap_or("default").to_owned()),
             (RETENTION_MS, _) => self.retention_ms = parse_limit(RETENTION_MS_MAX)?,
             (RETENTION_BYTES, _) => self.retention_bytes = parse_limit(RETENTION_BYTES_MAX)?,
+            (DELETE_RETENTION_MS, _) => self.delete_retention_ms = parse_limit(RETENTION_MS_MAX)?,
+            (MIN_COMPACTION_LAG_MS, _) => self.min_compaction_lag_ms = parse_limit(RETENTION_MS_MAX)?,
             (MAX_MESSAGE_BYTES, _) if parse_limit(BATCH_BYTES_MAX as u64)? == Some(Limit::Unlimited) => {
                 return Err(invalid_config(format!("{MAX_MESSAGE_BYTES} must be at most {BATCH_BYTES_MAX}")));
             }
@@ -249,11 +267,18 @@ impl<'w> ConfigUpdate<'w> {
         let format_size = |limit: Limit| {
             if let Limit::Value(bytes) = limit { format!("{bytes}B") } else { "default".to_owned() }
         };
+        let format_age = |limit: Limit| match limit {
+            Limit::Default => "default".to_owned(),
+            Limit::Unlimited => format_duration(RETENTION_MS_MAX),
+            Limit::Value(ms) => format_duration(ms),
+        };
         let partitions = (self.partitions != self.current.partitions).then(|| self.partitions.to_string());
         let values = [
             ("partitions", partitions),
             ("cleanup-policy", self.cleanup_policy.clone()),
             ("batch-bytes", self.max_message_bytes.map(format_size)),
+            ("tombstone-retention", self.delete_retention_ms.map(format_age)),
+            ("compaction-lag", self.min_compaction_lag_ms.map(format_age)),
             ("keep", self.log_retention()?),
         ];
         values
@@ -319,7 +344,7 @@ impl<'w> ConfigUpdate<'w> {
 
         let mut limits = Vec::new();
         if let Some(age) = age {
-            limits.push(format_retention(age));
+            limits.push(if age.is_zero() { "unseen".to_owned() } else { format_duration(milliseconds(age)) });
         }
         // As in Kafka, a topic that sets only `retention.ms` has no size limit.
         if let Limit::Value(bytes) = size {
@@ -329,12 +354,11 @@ impl<'w> ConfigUpdate<'w> {
     }
 }
 
-/// Formats a retention period for the `keep` setting, in the largest unit that represents it exactly.
-fn format_retention(age: Duration) -> String {
-    let ms = milliseconds(age);
+/// Formats milliseconds for a setting, in the largest unit that represents them exactly.
+fn format_duration(ms: u64) -> String {
     let unit = [(86_400_000, "d"), (3_600_000, "h"), (1000, "s")]
         .into_iter()
         .find(|(unit, _)| ms.is_multiple_of(*unit));
     let (unit, name) = unit.unwrap_or((1, "ms"));
-    if ms == 0 { "unseen".to_owned() } else { format!("{}{name}", ms / unit) }
+    format!("{}{name}", ms / unit)
 }

@@ -3,17 +3,20 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher, RandomState};
-use std::sync::{Arc, Mutex};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use budget::Reservation;
 use host::{Clock, locked};
-use kafka_wire::{ErrorCode, KafkaResult};
+use kafka_wire::{ErrorCode, KafkaResult, ListedGroup};
 use serde::{Deserialize, Serialize};
 use streams::{StoreMembers, Target};
 
 use crate::auth::permissions::{Permissions, Scope};
 use crate::kafka::broker::{Broker, Caller};
+use crate::kafka::consumer_group::ConsumerGroup;
+use crate::kafka::group::AnyGroup;
 use crate::kafka::membership::{Group, StoredGroup};
 
 /// The maximum number of groups with members.
@@ -24,8 +27,15 @@ const GROUP_ID_BYTES_MAX: usize = 1024;
 /// How often the background task expires members and retries failed writes of group state.
 const BACKGROUND_INTERVAL: Duration = Duration::from_secs(2);
 
+/// Within this time after a start, a client that was waiting for the server has sent a heartbeat. The longest default
+/// backoff between two attempts to connect is librdkafka's, with 10 s and half as much jitter.
+const RECONNECT_TIME: Duration = Duration::from_secs(15);
+
 #[derive(Debug, Default)]
 pub(super) struct GroupCoordinator {
+    started_at: OnceLock<Duration>,
+    /// Whether the persisted groups may lack members, or partitions that those hold.
+    has_forgotten_members: AtomicBool,
     state: Mutex<CoordinatorState>,
     /// Striped locks that serialize the writes of each group, so that the last write has the latest state.
     write_locks: [tokio::sync::Mutex<()>; 16],
@@ -42,7 +52,7 @@ struct CoordinatorState {
 /// A group that has members, with its authorization data and its memory reservation.
 #[derive(Debug)]
 struct ActiveGroup {
-    group: Group,
+    group: AnyGroup,
     /// The stream name patterns that the token of the group's first member may read. Members see and assign each
     /// other's topics, so other clients need the same patterns, or read access to all streams.
     read_patterns: BTreeSet<String>,
@@ -54,11 +64,27 @@ struct ActiveGroup {
 struct GroupFile {
     name: String,
     patterns: BTreeSet<String>,
-    group: StoredGroup,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    group: Option<StoredGroup>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    consumer_group: Option<ConsumerGroup>,
 }
 
 fn read_patterns(permissions: &Permissions) -> BTreeSet<String> {
     permissions.patterns(Scope::Read).map(str::to_owned).collect()
+}
+
+impl GroupCoordinator {
+    /// Returns whether forgotten members of the consumer protocol may still hold partitions. Each gives them up at its
+    /// first heartbeat.
+    pub(super) fn is_on_hold(&self, now: Duration) -> bool {
+        self.has_forgotten_members.load(Ordering::Relaxed)
+            && self.started_at.get().is_some_and(|started_at| now < *started_at + RECONNECT_TIME)
+    }
+
+    pub(super) fn note_forgotten_member(&self) {
+        self.has_forgotten_members.store(true, Ordering::Relaxed);
+    }
 }
 
 impl ActiveGroup {
@@ -113,7 +139,7 @@ pub(super) fn ensure_group_capacity(caller: &Caller, name: &str) -> KafkaResult<
 pub(super) fn with_group<T>(
     caller: &Caller,
     name: &str,
-    work: impl FnOnce(&mut Group, Duration) -> KafkaResult<T>,
+    work: impl FnOnce(&mut AnyGroup, Duration) -> KafkaResult<T>,
 ) -> KafkaResult<T> {
     with_group_reserving(caller, name, 0, work)
 }
@@ -123,7 +149,7 @@ pub(super) fn with_group_reserving<T>(
     caller: &Caller,
     name: &str,
     bytes: usize,
-    work: impl FnOnce(&mut Group, Duration) -> KafkaResult<T>,
+    work: impl FnOnce(&mut AnyGroup, Duration) -> KafkaResult<T>,
 ) -> KafkaResult<T> {
     ensure_group_access(caller, name)?;
     let pool = &caller.broker.server.budget.clients;
@@ -139,7 +165,7 @@ pub(super) fn with_group_reserving<T>(
         }
     }
     let new_entry = || ActiveGroup {
-        group: Group::default(),
+        group: AnyGroup::default(),
         read_patterns: read_patterns(permissions),
         reservation: Reservation::default(),
     };
@@ -178,12 +204,12 @@ pub(super) fn with_group_reserving<T>(
     result
 }
 
-/// Returns the id and protocol type of each group with members that the client is authorized to see.
-pub(super) fn list(caller: &Caller) -> Vec<(String, String)> {
+/// Returns each group with members that the client is authorized to see.
+pub(super) fn list(caller: &Caller) -> Vec<ListedGroup> {
     let mut state = locked(&caller.broker.coordinator.state);
     state.expire_members(Clock::system().monotonic());
     let visible = state.groups.iter().filter(|(_, entry)| entry.is_authorized(&caller.sender.permissions));
-    visible.map(|(name, entry)| (name.clone(), entry.group.protocol_type().to_owned())).collect()
+    visible.map(|(name, entry)| entry.group.list(name)).collect()
 }
 
 /// Persists a group's membership if it has changed. A failed write is retried in the background. The group keeps
@@ -199,14 +225,13 @@ pub(super) async fn persist_group(broker: &Broker, name: &str) {
         if !state.dirty.remove(name) {
             return;
         }
-        let to_file = |entry: &ActiveGroup| {
-            Some(GroupFile {
-                name: name.to_owned(),
-                patterns: entry.read_patterns.clone(),
-                group: entry.group.to_stored()?,
-            })
+        let to_file = |ActiveGroup { group, read_patterns, .. }: &ActiveGroup| GroupFile {
+            name: name.to_owned(),
+            patterns: read_patterns.clone(),
+            group: group.classic.to_stored(),
+            consumer_group: (!group.consumer.is_empty()).then(|| group.consumer.clone()),
         };
-        state.groups.get(name).and_then(to_file)
+        state.groups.get(name).filter(|entry| !entry.group.is_empty()).map(to_file)
     };
     let bytes = file.and_then(|file| serde_json::to_vec(&file).ok());
     if broker.streams.change(Target::All, StoreMembers(name.to_owned(), bytes)).await.is_err() {
@@ -219,11 +244,20 @@ pub(super) async fn load_groups(broker: &Arc<Broker>) {
     let broker = Arc::clone(broker);
     let load = move || {
         let now = Clock::system().monotonic();
-        for GroupFile { name, patterns, group } in
+        broker.coordinator.started_at.get_or_init(|| now);
+        // Only with `--ack bucket` does a successor get every change of a group.
+        if broker.streams.has_taken_over() && !broker.streams.acks_from_bucket() {
+            broker.coordinator.note_forgotten_member();
+        }
+
+        for GroupFile { name, patterns, group, consumer_group } in
             broker.streams.stored_members().iter().flat_map(|bytes| serde_json::from_slice(bytes))
         {
+            let classic = group.map(|group| Group::from_stored(&name, group, now)).unwrap_or_default();
+            let mut consumer = consumer_group.unwrap_or_default();
+            consumer.resume(now);
             let mut entry = ActiveGroup {
-                group: Group::from_stored(&name, group, now),
+                group: AnyGroup { classic, consumer },
                 read_patterns: patterns,
                 reservation: Reservation::default(),
             };

@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::kafka::broker::{Caller, to_kafka_error};
 use crate::kafka::fetch_cache::FetchCache;
+use crate::kafka::groups::client_info;
 use crate::kafka::scan::{FetchProgress, PartitionCursor, scan};
 
 /// The size limit of a Fetch response. Only its first record may exceed it.
@@ -37,8 +38,8 @@ type TopicResponses = Vec<Arc<FetchedTopic>>;
 
 /// Returns the key of the client that sent a request. Id and host have the form in which groups describe their members.
 pub(super) fn client_key(caller: &Caller) -> ClientKey {
-    let client_id: String = caller.client_id.chars().take(100).collect();
-    ClientKey::new(&client_id, &format!("/{}", caller.peer))
+    let client = client_info(caller);
+    ClientKey::new(&client.id, &client.host)
 }
 
 fn to_usize(count: i32) -> usize {

@@ -1,4 +1,4 @@
-//! Handles the group membership APIs (`JoinGroup`, `SyncGroup`, `Heartbeat`, `LeaveGroup`), and lists, describes and
+//! Handles the APIs of the classic group protocol (`JoinGroup`, `SyncGroup`, `Heartbeat`, `LeaveGroup`), and lists, describes and
 //! deletes groups.
 
 use std::collections::BTreeMap;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kafka_wire::{
     CONSUMER_PROTOCOL_TYPE, DescribedGroup, ErrorCode, JoinGroupError, JoinGroupRequest, JoinGroupResponse,
-    KafkaResult, LeftMember, MemberIdentity,
+    KafkaResult, LeftMember, ListedGroup, MemberIdentity,
 };
 use streams::{RemoveGroup, Target};
 use tokio::sync::oneshot::Receiver;
@@ -18,6 +18,7 @@ use crate::kafka::broker::{Caller, random};
 use crate::kafka::coordinator::{
     self, ensure_group_capacity, persist_group, with_group, with_group_reserving,
 };
+use crate::kafka::group::AnyGroup;
 use crate::kafka::membership::{ClientInfo, member_memory_usage, rebalance_in_progress};
 use crate::kafka::offsets::{ensure_not_foreign_group, to_coordinator_error};
 
@@ -66,6 +67,10 @@ async fn await_response<T>(
     }
 }
 
+pub(super) fn client_info(caller: &Caller) -> ClientInfo {
+    ClientInfo { id: caller.client_id.chars().take(100).collect(), host: format!("/{}", caller.peer) }
+}
+
 pub(super) async fn join(
     caller: &Caller,
     request: JoinGroupRequest,
@@ -90,11 +95,11 @@ async fn try_join(
     ensure_group_capacity(caller, &name)?;
     ensure_not_foreign_group(caller, &name).await?;
     let is_static = request.member.instance_id.is_some();
-    let client =
-        ClientInfo { id: caller.client_id.chars().take(100).collect(), host: format!("/{}", caller.peer) };
+    let client = client_info(caller);
     let bytes = member_memory_usage(&request) + 2 * new_id.len();
-    let joined =
-        with_group_reserving(caller, &name, bytes, |group, now| group.join(request, new_id, client, now));
+    let joined = with_group_reserving(caller, &name, bytes, |group, now| {
+        group.for_classic_member()?.join(request, new_id, client, now)
+    });
     let receiver = joined.map_err(|error| match error.code {
         // These are steps of the protocol, after which the client joins again.
         ErrorCode::MemberIdRequired | ErrorCode::UnknownMemberId => error,
@@ -116,7 +121,7 @@ pub(super) async fn sync(
 ) -> KafkaResult<Bytes> {
     let bytes = assignments.iter().map(|(_, assignment)| assignment.len()).sum();
     let receiver = with_group_reserving(caller, &member.group_id, bytes, |group, now| {
-        group.sync(member, assignments, now)
+        group.classic.sync(member, assignments, now)
     })?;
     let assignment = await_response(caller, &member.group_id, receiver).await?;
     persist_group(&caller.broker, &member.group_id).await;
@@ -124,7 +129,7 @@ pub(super) async fn sync(
 }
 
 pub(super) fn heartbeat(caller: &Caller, member: &MemberIdentity) -> KafkaResult<()> {
-    with_group(caller, &member.group_id, |group, now| group.heartbeat(member, now))
+    with_group(caller, &member.group_id, |group, now| group.classic.heartbeat(member, now))
 }
 
 pub(super) async fn leave(
@@ -145,17 +150,24 @@ pub(super) async fn leave(
         .collect())
 }
 
-/// Returns the id and protocol type of each group that the client is authorized to see. Blocks the thread.
-pub(super) fn list(caller: &Caller) -> KafkaResult<Vec<(String, String)>> {
+/// Returns the groups that the client is authorized to see, and that match its filters. Blocks the thread.
+pub(super) fn list(caller: &Caller, states: &[String], types: &[String]) -> KafkaResult<Vec<ListedGroup>> {
     caller.authorize(Scope::Read, ErrorCode::GroupAuthorizationFailed)?;
-    let mut groups: BTreeMap<_, _> = coordinator::list(caller).into_iter().collect();
+    let mut groups: BTreeMap<_, _> =
+        coordinator::list(caller).into_iter().map(|group| (group.name.clone(), group)).collect();
     for name in groups_with_offsets(caller) {
-        let protocol_type = groups.entry(name).or_default();
-        if protocol_type.is_empty() {
-            CONSUMER_PROTOCOL_TYPE.clone_into(protocol_type);
+        let group = groups.entry(name).or_insert_with_key(|name| AnyGroup::default().list(name));
+        if group.protocol_type.is_empty() {
+            CONSUMER_PROTOCOL_TYPE.clone_into(&mut group.protocol_type);
         }
     }
-    Ok(groups.into_iter().collect())
+    let matches = |filter: &[String], value: &str| {
+        filter.is_empty() || filter.iter().any(|wanted| wanted.trim().eq_ignore_ascii_case(value))
+    };
+    Ok(groups
+        .into_values()
+        .filter(|group| matches(states, group.state) && matches(types, group.kind))
+        .collect())
 }
 
 /// Handles `DescribeGroups`. Blocks the thread.

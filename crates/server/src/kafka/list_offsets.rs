@@ -1,22 +1,25 @@
 //! Handles `ListOffsets` and `OffsetForLeaderEpoch`.
 
 use std::collections::{BTreeSet, HashMap};
+use std::ops::ControlFlow;
 use std::time::{Duration, UNIX_EPOCH};
 
 use kafka_wire::{EpochEndOffset, ErrorCode, KafkaResult, ListedOffset, PerPartition};
 use rtrans::TransId;
 use sealer::Envelope;
-use streams::{Error, IndexEntry, NamedStream, Topic};
+use streams::{Error, NamedStream, Topic, TopicRecord};
 
 use crate::kafka::broker::{Caller, map_partitions, to_kafka_error};
-use crate::kafka::scan::{batches_skipping_lost, to_kafka_record};
+use crate::kafka::scan::to_kafka_record;
 
 /// A search by timestamp assumes that no record's timestamp is more than this far ahead of its append time.
 const TIMESTAMP_SKEW_MAX: Duration = Duration::from_hours(1);
 
-/// The special timestamps of `ListOffsets` that request the latest and the earliest offset.
+/// The special timestamps of `ListOffsets` that request the latest and the earliest offset, and the first record with the
+/// greatest timestamp.
 const LATEST: i64 = -1;
 pub(super) const EARLIEST: i64 = -2;
+const MAX_TIMESTAMP: i64 = -3;
 
 /// The timestamp that is returned with the latest and the earliest offset.
 const NO_TIMESTAMP: i64 = -1;
@@ -65,11 +68,12 @@ fn list_topic(caller: &Caller, name: &str, requests: &[(i32, i64)]) -> Vec<(i32,
         let found = match timestamp {
             LATEST => OffsetMatch { timestamp: NO_TIMESTAMP, offset: offsets.end, id: ids.end },
             EARLIEST => OffsetMatch { timestamp: NO_TIMESTAMP, offset: offsets.start, id: ids.start },
-            ..EARLIEST => {
+            ..MAX_TIMESTAMP => {
                 return Err(ErrorCode::UnsupportedVersion.with_message(
                     "only the earliest offset, the latest offset and timestamps can be looked up",
                 ));
             }
+            MAX_TIMESTAMP if searched.is_err() => return searched.clone().map(|()| ListedOffset::NONE),
             timestamp => match search.found.get(&(partition, timestamp)) {
                 Some(found) => *found,
                 None => return searched.clone().map(|()| ListedOffset::NONE),
@@ -79,7 +83,7 @@ fn list_topic(caller: &Caller, name: &str, requests: &[(i32, i64)]) -> Vec<(i32,
         // record before the returned offset.
         let leader_epoch = match found.id.previous() {
             // The record at such a start offset is not known without a scan.
-            _ if timestamp == EARLIEST && topic.has_deleted_records(partition) => NO_EPOCH,
+            _ if timestamp == EARLIEST && !topic.starts_with_log(partition) => NO_EPOCH,
             previous => previous.map_or(0, |previous| epochs.epoch_of(previous)),
         };
         Ok(ListedOffset { timestamp: found.timestamp, offset: found.offset.cast_signed(), leader_epoch })
@@ -92,6 +96,8 @@ fn list_topic(caller: &Caller, name: &str, requests: &[(i32, i64)]) -> Vec<(i32,
 struct TimestampSearch {
     /// The timestamps that have no match yet, by partition.
     pending: Vec<BTreeSet<i64>>,
+    /// The partitions whose greatest timestamp is wanted.
+    wants_greatest: BTreeSet<u32>,
     /// The matches, by partition and requested timestamp.
     found: HashMap<(u32, i64), OffsetMatch>,
 }
@@ -104,48 +110,93 @@ impl TimestampSearch {
                 timestamps.insert(timestamp);
             }
         }
-        TimestampSearch { pending, found: HashMap::new() }
+        let greatest = requests.iter().filter(|(_, timestamp)| *timestamp == MAX_TIMESTAMP);
+        let wants_greatest = greatest.filter_map(|(index, _)| u32::try_from(*index).ok()).collect();
+        TimestampSearch { pending, wants_greatest, found: HashMap::new() }
     }
 
     fn run(&mut self, stream: &NamedStream, topic: &Topic) -> Result<(), Error> {
-        let Some(&earliest) = self.pending.iter().filter_map(BTreeSet::first).min() else { return Ok(()) };
-        let earliest_append = UNIX_EPOCH
-            + Duration::from_millis(earliest.min(Envelope::TIMES.end).unsigned_abs())
-                .saturating_sub(TIMESTAMP_SKEW_MAX);
-
+        let Some(earliest) = self.earliest_wanted() else { return Ok(()) };
         let unreadable = stream.unreadable_records()?;
-        let mut position =
-            topic.entry_at(topic.log.seek_time(earliest_append)?.unwrap_or(topic.ids().end))?;
-        let mut batches = batches_skipping_lost(&topic.log, &unreadable, position.id()..topic.ids().end);
 
-        while self.needs_records_after(&position, topic)
-            && let Some(batch) = batches.next().transpose()?
-        {
-            topic.skip_lost(&mut position, batch.first())?;
-            for record in batch.records() {
-                let (partition, offset) = position.partition_and_offset(record);
-                position.advance_past(record.id, partition, offset);
-                let Some(pending) = self.pending.get_mut(partition as usize) else { continue };
-                if pending.is_empty()
-                    || unreadable.is_erased(record.id)
-                    || offset < topic.offsets(partition).start
-                {
-                    continue;
-                }
-                let timestamp = to_kafka_record(record).timestamp;
-                while let Some(&wanted) = pending.first().filter(|wanted| **wanted <= timestamp) {
-                    pending.remove(&wanted);
-                    self.found.insert((partition, wanted), OffsetMatch { timestamp, offset, id: record.id });
+        if let Some(base) = &topic.base {
+            for segment in base.segments() {
+                if self.earliest_wanted().is_some_and(|wanted| wanted <= segment.timestamp_max) {
+                    for kept in
+                        base.read(segment)?.iter().filter(|kept| !unreadable.is_erased(kept.record.id))
+                    {
+                        self.visit(topic, kept);
+                    }
                 }
             }
         }
+
+        let earliest_append = UNIX_EPOCH
+            + Duration::from_millis(earliest.min(Envelope::TIMES.end).unsigned_abs())
+                .saturating_sub(TIMESTAMP_SKEW_MAX);
+        let end = topic.ids().end;
+        let first = topic.log.seek_time(earliest_append)?.unwrap_or(end).clamp(topic.first_in_log(), end);
+        let position = topic.entry_at(first)?;
+        for partition in 0..topic.partitions {
+            if position.offset(partition) >= topic.offsets(partition).end {
+                self.end_search_in(partition);
+            }
+        }
+
+        let mut is_done = self.earliest_wanted().is_none();
+        topic.visit_log(&unreadable, first..end, &mut |next| {
+            if is_done {
+                return Ok(ControlFlow::Break(()));
+            }
+            let is_last = next.offset + 1 >= topic.offsets(next.partition).end;
+            let has_matched = !unreadable.is_erased(next.record.id) && self.visit(topic, next);
+            if is_last {
+                self.end_search_in(next.partition);
+            }
+            is_done = (is_last || has_matched) && self.earliest_wanted().is_none();
+            Ok(ControlFlow::Continue(()))
+        })?;
         Ok(())
     }
 
-    fn needs_records_after(&self, position: &IndexEntry, topic: &Topic) -> bool {
-        (0..).zip(&self.pending).any(|(partition, pending)| {
-            !pending.is_empty() && position.offset(partition) < topic.offsets(partition).end
-        })
+    /// Returns the lowest timestamp that a record needs to matter, or `None` if the search is over.
+    fn earliest_wanted(&self) -> Option<i64> {
+        if self.wants_greatest.is_empty() {
+            self.pending.iter().filter_map(BTreeSet::first).min().copied()
+        } else {
+            Some(0)
+        }
+    }
+
+    fn end_search_in(&mut self, partition: u32) {
+        self.wants_greatest.remove(&partition);
+        if let Some(pending) = self.pending.get_mut(partition as usize) {
+            pending.clear();
+        }
+    }
+
+    /// Returns whether the record is the match for a timestamp.
+    fn visit(&mut self, topic: &Topic, next: TopicRecord<'_>) -> bool {
+        let TopicRecord { record, partition, offset, .. } = next;
+        let Some(pending) = self.pending.get_mut(partition as usize) else { return false };
+        let wants_greatest = self.wants_greatest.contains(&partition);
+        if (pending.is_empty() && !wants_greatest) || offset < topic.offsets(partition).start {
+            return false;
+        }
+
+        let found = OffsetMatch { timestamp: to_kafka_record(record).timestamp, offset, id: record.id };
+        if wants_greatest {
+            let greatest = self.found.entry((partition, MAX_TIMESTAMP)).or_insert(found);
+            if found.timestamp > greatest.timestamp {
+                *greatest = found;
+            }
+        }
+        let count = pending.len();
+        while let Some(&wanted) = pending.first().filter(|wanted| **wanted <= found.timestamp) {
+            pending.remove(&wanted);
+            self.found.insert((partition, wanted), found);
+        }
+        pending.len() < count
     }
 }
 

@@ -22,7 +22,7 @@ use kafka_wire::{
 };
 use tokio::sync::oneshot::{Receiver, channel};
 
-pub(super) use member::{ClientInfo, member_memory_usage};
+pub(super) use member::{ClientInfo, duration_from_ms, member_memory_usage};
 use member::{MemberState, PendingMember};
 pub(super) use stored::StoredGroup;
 
@@ -56,11 +56,11 @@ enum GroupState {
     Stable,
 }
 
-fn unknown_member() -> KafkaError {
+pub(super) fn unknown_member() -> KafkaError {
     ErrorCode::UnknownMemberId.with_message("the group has no such member")
 }
 
-fn fenced_instance() -> KafkaError {
+pub(super) fn fenced_instance() -> KafkaError {
     ErrorCode::FencedInstanceId.with_message("another consumer has joined with the same group.instance.id")
 }
 
@@ -236,14 +236,18 @@ impl Group {
         self.members.iter().position(|state| state.instance_id() == Some(instance_id))
     }
 
+    pub(super) fn state_name(&self) -> &'static str {
+        match self.state {
+            GroupState::Empty => "Empty",
+            GroupState::PreparingRebalance { .. } => "PreparingRebalance",
+            GroupState::CompletingRebalance => "CompletingRebalance",
+            GroupState::Stable => "Stable",
+        }
+    }
+
     /// Handles `DescribeGroups`. Only a stable group reports its protocol and the members' metadata for it.
     pub(super) fn describe(&self) -> DescribedGroup {
-        let (state, protocol) = match self.state {
-            GroupState::Empty => ("Empty", None),
-            GroupState::PreparingRebalance { .. } => ("PreparingRebalance", None),
-            GroupState::CompletingRebalance => ("CompletingRebalance", None),
-            GroupState::Stable => ("Stable", Some(&self.protocol)),
-        };
+        let protocol = (self.state == GroupState::Stable).then_some(&self.protocol);
         let describe_member = |member: &MemberState| DescribedMember {
             id: member.id().to_owned(),
             instance_id: member.instance_id().map(str::to_owned),
@@ -253,7 +257,7 @@ impl Group {
             assignment: member.assignment.clone(),
         };
         DescribedGroup {
-            state,
+            state: self.state_name(),
             protocol_type: self.protocol_type.clone(),
             protocol: protocol.cloned().unwrap_or_default(),
             members: self.members.iter().map(describe_member).collect(),

@@ -4,12 +4,15 @@
 mod broker;
 mod configs;
 mod connection;
+mod consumer_group;
+mod consumer_heartbeat;
 mod coordinator;
 mod decoding;
 mod delete_records;
 mod external_registry;
 mod fetch;
 mod fetch_cache;
+mod group;
 mod groups;
 mod list_offsets;
 mod membership;

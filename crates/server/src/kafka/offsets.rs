@@ -66,7 +66,12 @@ pub(super) async fn commit(
     member: &MemberIdentity,
     offsets: PerPartition<OffsetCommitPartition>,
 ) -> PerPartition<KafkaResult<()>> {
-    let allowed = with_group(caller, &member.group_id, |group, now| group.validate_commit(member, now));
+    let partitions: Vec<(&str, i32)> = offsets
+        .iter()
+        .flat_map(|(topic, commits)| commits.iter().map(|(index, _)| (topic.as_str(), *index)))
+        .collect();
+    let allowed =
+        with_group(caller, &member.group_id, |group, now| group.validate_commit(member, &partitions, now));
     let allowed = ensure_not_foreign_group(caller, &member.group_id).await.and(allowed);
     commit_all(caller, &member.group_id, offsets, |_| allowed.clone()).await
 }

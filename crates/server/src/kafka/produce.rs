@@ -152,7 +152,7 @@ async fn base_offset(
         return appended.offset.or(Some(first.get() - 1));
     }
     let look_up = move |_: &Caller| {
-        let topic = stream.topic().ok().filter(|topic| topic.ids().contains(&first))?;
+        let topic = stream.topic_of_log().ok().filter(|topic| topic.ids().contains(&first))?;
         Some(topic.entry_at(first).ok()?.offset(partition))
     };
     caller.run_blocking(look_up).await

@@ -1,4 +1,4 @@
-//! Fills a Fetch response for all requested partitions of a topic in a single pass over the topic's log.
+//! Fills a Fetch response for all requested partitions of a topic in a single pass over its base and its log.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -6,9 +6,9 @@ use std::time::UNIX_EPOCH;
 
 use budget::{MemoryPool, Reservation};
 use kafka_wire::{BatchWriter, KafkaError, Record};
-use rtrans::{Error, Reader, RecordBatch, RecordRef, TransId};
+use rtrans::{Error, RecordBatch, RecordRef, TransId};
 use sealer::Envelope;
-use streams::{IndexEntry, LeaderEpochs, Topic, UnreadableRecords};
+use streams::{Base, IndexEntry, LeaderEpochs, Topic, UnreadableRecords};
 
 use crate::kafka::broker::to_kafka_error;
 
@@ -140,6 +140,22 @@ impl PartitionCursor {
         }
     }
 
+    fn is_in(&self, base: &Base) -> bool {
+        self.is_open && self.remaining.start < base.offsets(self.partition).end
+    }
+
+    /// Moves the cursor from the last record that `base` has of its partition to the log. If that is the partition's end,
+    /// the batch covers the offsets in between. Returns false if that has to wait for the next fetch.
+    fn leave(&mut self, base: &Base, topic: &Topic, epochs: &LeaderEpochs) -> bool {
+        self.remaining.start = base.offsets(self.partition).end.min(self.remaining.end);
+        self.position = topic.floor_entry(self.partition, self.remaining.start);
+        self.is_open = !self.remaining.is_empty();
+        if self.writer.is_empty() {
+            self.writer.leader_epoch = base.end().previous().map_or(0, |last| epochs.epoch_of(last));
+        }
+        self.is_open || self.writer.skip((self.remaining.end - 1).cast_signed())
+    }
+
     fn needs_record(&self, id: TransId) -> bool {
         self.is_open && self.position.id() <= id
     }
@@ -163,7 +179,7 @@ impl PartitionCursor {
     }
 }
 
-/// Reads records from the topic's log into each partition's `PartitionCursor`, and leaves each cursor at the position
+/// Reads records from the topic into each partition's `PartitionCursor`, and leaves each cursor at the position
 /// where reading stopped. Blocks the thread.
 pub(super) fn scan(
     topic: &Topic,
@@ -178,6 +194,15 @@ pub(super) fn scan(
         cursor.is_open &= cursor_by_partition
             .get_mut(cursor.partition as usize)
             .is_some_and(|first| *first.get_or_insert(index) == index);
+    }
+
+    if let Some(base) = &topic.base {
+        let result = read_base(topic, base, unreadable, cursors, &cursor_by_partition, &epochs, progress);
+        for cursor in cursors.iter_mut().filter(|cursor| cursor.is_in(base)) {
+            cursor.is_open = false;
+            cursor.error = result.clone().err().filter(|_| cursor.writer.is_empty()).map(to_kafka_error);
+            progress.is_truncated = true;
+        }
     }
 
     while let Some(from) = cursors
@@ -208,6 +233,54 @@ pub(super) fn scan(
     }
 }
 
+/// Reads the segments that have records for a cursor, until the response is full. Moves the cursors that have got all
+/// of theirs to the log.
+fn read_base(
+    topic: &Topic,
+    base: &Base,
+    unreadable: &UnreadableRecords,
+    cursors: &mut [&mut PartitionCursor],
+    cursor_by_partition: &[Option<usize>],
+    epochs: &LeaderEpochs,
+    progress: &mut FetchProgress,
+) -> Result<(), streams::Error> {
+    for segment in base.segments() {
+        let is_wanted = |cursor: &&mut PartitionCursor| {
+            cursor.is_in(base) && cursor.remaining.start < segment.offsets(cursor.partition).end
+        };
+        if !cursors.iter().any(is_wanted) {
+            continue;
+        }
+        if !progress.try_reserve(usize::try_from(segment.bytes).unwrap_or(usize::MAX / 4)) {
+            return Ok(());
+        }
+
+        for kept in base.read(segment)?.iter() {
+            let index = cursor_by_partition.get(kept.partition as usize).copied().flatten();
+            let cursor = index.and_then(|index| cursors.get_mut(index));
+            match cursor.filter(|cursor| cursor.is_open && cursor.remaining.contains(&kept.offset)) {
+                Some(cursor) if !unreadable.is_erased(kept.record.id) => {
+                    let epoch = epochs.epoch_of(kept.record.id);
+                    let is_added = progress.add_record(cursor, kept.offset, epoch, kept.record);
+                    cursor.is_open = is_added && !cursor.remaining.is_empty();
+                    if cursor.remaining.is_empty() {
+                        cursor.position = topic.floor_entry(kept.partition, cursor.remaining.end);
+                    }
+                }
+                _ => progress.skipped += kept.record.bytes.len(),
+            }
+            if progress.is_full {
+                return Ok(());
+            }
+        }
+    }
+
+    for cursor in cursors.iter_mut().filter(|cursor| cursor.is_in(base)) {
+        progress.is_truncated |= !cursor.leave(base, topic, epochs);
+    }
+    Ok(())
+}
+
 /// Returns whether a read failed only because the log was trimmed or rolled back concurrently.
 fn is_concurrent_change(error: &Error) -> bool {
     matches!(error, Error::Trimmed { .. } | Error::RolledBack { .. } | Error::BeyondEnd { .. })
@@ -224,7 +297,7 @@ fn read_from(
     epochs: &LeaderEpochs,
     progress: &mut FetchProgress,
 ) -> Result<(), Error> {
-    let mut batches = batches_skipping_lost(&topic.log, unreadable, position.id()..topic.ids().end);
+    let mut batches = topic.batches(unreadable, position.id()..topic.ids().end);
     while position.id() < topic.ids().end && cursors.iter().any(|cursor| cursor.needs_record(position.id())) {
         let len = topic.log.peek(position.id()).map_or(0, |record| record.len);
         if !progress.try_reserve(len) {
@@ -271,27 +344,6 @@ fn read_from(
     }
 
     Ok(())
-}
-
-/// Iterates over the log, and skips corrupt records that an operator has marked as lost. Clients treat the offset gaps
-/// like those of a compacted topic.
-pub(super) fn batches_skipping_lost(
-    log: &Reader,
-    unreadable: &UnreadableRecords,
-    ids: Range<TransId>,
-) -> impl Iterator<Item = Result<RecordBatch, Error>> {
-    let end = ids.end;
-    let mut batches = log.batches(ids);
-    std::iter::from_fn(move || {
-        loop {
-            let first = batches.position()?;
-            let batch = batches.next()?;
-            let last = batches.position().unwrap_or(end).min(end).previous().filter(|last| *last >= first);
-            if batch.is_ok() || !last.is_some_and(|last| unreadable.covers(first..=last)) {
-                return Some(batch);
-            }
-        }
-    })
 }
 
 /// Converts a log record to a Kafka record. A record without an envelope, such as one appended over HTTP, has only a

@@ -6,12 +6,14 @@ use budget::Reservation;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
-use kafka_wire::{ApiKey, BrokerAddress, ErrorCode, KafkaResult, Request, RequestHeader, Response};
+use kafka_wire::{ApiKey, BrokerAddress, ErrorCode, KafkaResult, Request, RequestHeader, Response, TopicId};
 
 use crate::auth::permissions::{Permissions, Scope};
 use crate::kafka::broker::{Caller, busy_error, random};
 use crate::kafka::fetch_cache::FetchCache;
-use crate::kafka::{delete_records, fetch, groups, list_offsets, offsets, produce, topics};
+use crate::kafka::{
+    consumer_heartbeat, delete_records, fetch, groups, list_offsets, offsets, produce, topics,
+};
 use crate::limits::reserved_bytes::UNRESERVED_BYTES_MAX;
 
 /// Larger Fetch requests do not long-poll, because they would hold their memory while they wait.
@@ -19,13 +21,15 @@ const LONG_POLL_REQUEST_BYTES_MAX: usize = 512 << 10;
 
 /// The APIs with large responses that may be handled twice. If such a response finds no memory, it is dropped, and built
 /// again once the memory is reserved.
-const LISTING_APIS: [ApiKey; 6] = [
+const LISTING_APIS: [ApiKey; 8] = [
     ApiKey::Metadata,
     ApiKey::DescribeConfigs,
     ApiKey::ListOffsets,
     ApiKey::OffsetFetch,
     ApiKey::ListGroups,
     ApiKey::DescribeGroups,
+    ApiKey::ConsumerGroupDescribe,
+    ApiKey::DescribeLogDirs,
 ];
 
 const NO_TRANSACTIONS: &str = "transactions are not supported: remove transactional.id";
@@ -203,10 +207,9 @@ async fn dispatch(caller: &Caller, request: Request) -> KafkaResult<Response> {
         || caller.log_error(ErrorCode::TransactionalIdAuthorizationFailed.with_message(NO_TRANSACTIONS));
     Ok(match request {
         Request::ApiVersions => Response::ApiVersions(Ok(())),
-        Request::Metadata { topics, allow_auto_create: may_create } => Response::Metadata {
-            node: advertised_address(caller),
-            topics: topics::metadata(caller, topics, may_create).await,
-        },
+        Request::Metadata { topics, ids, allow_auto_create } => {
+            metadata(caller, topics, ids, allow_auto_create).await
+        }
         Request::DescribeCluster { is_for_brokers } => Response::DescribeCluster(if is_for_brokers {
             Ok(advertised_address(caller))
         } else {
@@ -263,7 +266,18 @@ async fn dispatch(caller: &Caller, request: Request) -> KafkaResult<Response> {
         Request::OffsetFetch { group, topics } => {
             caller.run_blocking(move |caller| offsets::fetch_committed(caller, &group, topics)).await
         }
-        Request::ListGroups => Response::ListGroups(caller.run_blocking(groups::list).await),
+        Request::ListGroups { states, types } => Response::ListGroups(
+            caller.run_blocking(move |caller| groups::list(caller, &states, &types)).await,
+        ),
+        Request::ConsumerGroupHeartbeat(request) => {
+            Response::ConsumerGroupHeartbeat(consumer_heartbeat::heartbeat(caller, request).await)
+        }
+        Request::ConsumerGroupDescribe { groups } => {
+            Response::ConsumerGroupDescribe(consumer_heartbeat::describe(caller, groups))
+        }
+        Request::DescribeLogDirs { topics } => Response::DescribeLogDirs(
+            caller.run_blocking(|caller| topics::partition_sizes(caller, topics)).await,
+        ),
         Request::DescribeGroups { groups } => {
             Response::DescribeGroups(caller.run_blocking(|caller| groups::describe(caller, groups)).await)
         }
@@ -277,6 +291,20 @@ async fn dispatch(caller: &Caller, request: Request) -> KafkaResult<Response> {
             );
         }
     })
+}
+
+async fn metadata(
+    caller: &Caller,
+    mut names: Option<Vec<String>>,
+    ids: Vec<TopicId>,
+    may_create: bool,
+) -> Response {
+    let (by_id, unknown_ids) = topics::names_of(caller, ids);
+    if let Some(names) = &mut names {
+        names.extend(by_id);
+    }
+    let topics = topics::metadata(caller, names, may_create).await;
+    Response::Metadata { node: advertised_address(caller), topics, unknown_ids }
 }
 
 /// Returns the broker address to advertise to the client.

@@ -1,10 +1,13 @@
 //! Handles the topic APIs: `Metadata`, creating and deleting topics, adding partitions, and describing and altering
 //! configs.
 
+use std::collections::BTreeSet;
+
 use kafka_wire::{
     AlterConfigsResource, ConfigEntry, ConfigOperation, ConfigResource, ErrorCode, KafkaError, KafkaResult,
-    NewTopic, TopicMetadata,
+    NewTopic, PerPartition, TopicId, TopicMetadata,
 };
+use sha2::{Digest, Sha256};
 use streams::{
     Confirmation, Create, EffectiveSettings, Error, NamedStream, Remove, Setting, Target, UpdateSettings,
     ensure_stream_name, parse_partitions,
@@ -20,8 +23,56 @@ const BROKER_DEFAULT: i32 = -1;
 /// A result for each topic name.
 type TopicResults<T = ()> = Vec<(String, KafkaResult<T>)>;
 
+/// Returns an id that is the same on every server, and another one for a later topic of the same name.
+pub(super) fn topic_id(stream: &NamedStream) -> TopicId {
+    let digest = Sha256::new()
+        .chain_update(stream.name())
+        .chain_update("/")
+        .chain_update(stream.id().unwrap_or_default());
+    // As in Kafka, its Base64 must not begin with a dash, which tools would take for an option.
+    digest.finalize().first_chunk().map_or(0, |bytes| u128::from_be_bytes(*bytes) >> 1)
+}
+
+/// Returns the names of the topics with these ids that the client may see, and the remaining ids.
+pub(super) fn names_of(caller: &Caller, ids: Vec<TopicId>) -> (Vec<String>, Vec<TopicId>) {
+    let mut unknown: BTreeSet<TopicId> = ids.into_iter().collect();
+    let mut streams = if unknown.is_empty() { Vec::new() } else { caller.broker.streams.named() };
+    streams.retain(|stream| {
+        caller.sender.permissions.can_see(stream.name()) && unknown.remove(&topic_id(stream))
+    });
+    (streams.iter().map(|stream| stream.name().to_owned()).collect(), unknown.into_iter().collect())
+}
+
+/// Handles `DescribeLogDirs`, for the topics that the client may see. Blocks the thread.
+pub(super) fn partition_sizes(caller: &Caller, wanted: Option<PerPartition<()>>) -> PerPartition<i64> {
+    let wanted: Option<BTreeSet<(String, i32)>> = wanted.map(|topics| {
+        let of_topic = |(name, partitions): (String, Vec<(i32, ())>)| {
+            partitions.into_iter().map(move |(index, ())| (name.clone(), index))
+        };
+        topics.into_iter().flat_map(of_topic).collect()
+    });
+    let mut topics = Vec::new();
+    for stream in caller.broker.streams.named() {
+        let name = stream.name().to_owned();
+        let is_wanted =
+            |index: i32| wanted.as_ref().is_none_or(|wanted| wanted.contains(&(name.clone(), index)));
+        if caller.sender.permissions.can_see(&name)
+            && (0..stream.partitions().cast_signed()).any(is_wanted)
+            && let Ok(sizes) = stream.partition_bytes()
+        {
+            let sizes = (0..).zip(sizes).filter(|(index, _)| is_wanted(*index));
+            topics.push((name.clone(), sizes.map(|(index, bytes)| (index, bytes.cast_signed())).collect()));
+        }
+    }
+    topics
+}
+
 fn topic_metadata(stream: &NamedStream) -> TopicMetadata {
-    TopicMetadata { partitions: stream.partitions().cast_signed(), leader_epoch: stream.leader_epoch() }
+    TopicMetadata {
+        id: topic_id(stream),
+        partitions: stream.partitions().cast_signed(),
+        leader_epoch: stream.leader_epoch(),
+    }
 }
 
 fn default_partitions(caller: &Caller) -> u32 {

@@ -57,6 +57,8 @@ pub(crate) const TABLE_FILES: OwnNames = OwnNames(&[
     "upkeep/clock.json",
     "upkeep/limits.json",
     "set-aside/#-*.json",
+    "bases/0000#.json",
+    "bases/0000#-%-#.zst",
     "check/%-#",
     "iceberg/records/metadata/v#.metadata.json",
     "iceberg/records/metadata/version-hint.text",

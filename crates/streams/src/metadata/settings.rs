@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quantity::{parse_bytes, parse_duration, show_duration};
+use rtrans::TransId;
 use sealer::{Expiry, Upkeep};
 
 use crate::log::index_entry::PARTITIONS_MAX;
@@ -18,13 +19,23 @@ pub(crate) const PARTITIONS: &str = "partitions";
 pub(crate) const CLEANUP_POLICY: &str = "cleanup-policy";
 const BATCH_BYTES: &str = "batch-bytes";
 const UNKNOWN_SCHEMAS: &str = "unknown-schemas";
+pub(crate) const LOG_COMPACTION: &str = "log-compaction";
+const COMPACTION_LAG: &str = "compaction-lag";
+const TOMBSTONE_RETENTION: &str = "tombstone-retention";
+
+/// The default of Kafka's `delete.retention.ms`.
+const TOMBSTONE_RETENTION_DEFAULT: Duration = Duration::from_hours(24);
+
+/// An internal setting: the record at which log compaction has begun. While it is set, the stream has a base.
+pub(crate) const BASE_FROM: &str = "base-from";
 
 /// A recovery sets it to [`LOST`], and an operator resets it.
 pub(crate) const LOAD_PROGRESS: &str = "load-progress";
 pub(crate) const LOST: &str = "lost";
 
 /// The settings that need version 5 of the metadata. An earlier program would take them for damage.
-pub(super) const SINCE_VERSION_5: [&str; 2] = [UNKNOWN_SCHEMAS, LOAD_PROGRESS];
+pub(super) const SINCE_VERSION_5: [&str; 6] =
+    [UNKNOWN_SCHEMAS, LOAD_PROGRESS, LOG_COMPACTION, COMPACTION_LAG, TOMBSTONE_RETENTION, BASE_FROM];
 
 /// An internal setting that remembers the retention limit which `--expire NAME=…` once gave this stream. Users cannot
 /// set it.
@@ -51,13 +62,20 @@ pub struct EffectiveSettings {
     pub log_retention: Vec<LogRetention>,
     /// The seal interval: the longest time that a record stays unsealed.
     pub seal_after: Duration,
-    /// Whether the stream's own settings keep all records in the log. The log is then not trimmed even if disk space is
-    /// low.
+    /// Whether the stream's own settings keep all records in the log. Low disk space then does not trim it.
     pub keeps_all_records: bool,
     /// The number of partitions that Kafka clients see.
     pub partitions: u32,
     /// Kafka's `cleanup.policy`.
     pub cleanup: CleanupPolicy,
+    /// Whether superseded records are removed. A topic of an earlier version keeps them, whatever its policy.
+    pub is_log_compacted: bool,
+    /// Kafka's `min.compaction.lag.ms`: the age up to which a record is not compacted.
+    pub compaction_lag: Duration,
+    /// Kafka's `delete.retention.ms`: how long a tombstone stays after its first compaction.
+    pub tombstone_retention: Duration,
+    /// The record at which log compaction has begun, if the stream has a base.
+    pub(crate) base_from: Option<TransId>,
     /// The size limit for a Kafka record batch, if the stream has one.
     pub batch_bytes_max: Option<u64>,
     /// What happens to a Kafka record whose schema id is unknown. By default it is refused if the topic has decoded others.
@@ -69,15 +87,14 @@ pub struct EffectiveSettings {
     pub missing_limit: Option<String>,
 }
 
-/// Kafka's `cleanup.policy`. Loghold never compacts a log by key.
+/// Kafka's `cleanup.policy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CleanupPolicy {
     /// Old records may be deleted from the log.
     Delete,
-    /// Kafka's `compact`. Loghold does not compact by key, so every record stays in the log.
+    /// Kafka's `compact`. The last record of each key stays.
     Compact,
-    /// Kafka's `compact,delete`. Records are deleted from the log only by the limits of the `keep` setting (log
-    /// retention).
+    /// Kafka's `compact,delete`. The same, within the limits of the `keep` setting (log retention).
     CompactAndDelete,
 }
 
@@ -148,8 +165,19 @@ pub enum SettingSource {
 
 impl Setting {
     /// The names of all settings.
-    pub const NAMES: [&str; 8] =
-        [EXPIRE, KEEP, SEAL_AFTER, PARTITIONS, CLEANUP_POLICY, BATCH_BYTES, UNKNOWN_SCHEMAS, LOAD_PROGRESS];
+    pub const NAMES: [&str; 11] = [
+        EXPIRE,
+        KEEP,
+        SEAL_AFTER,
+        PARTITIONS,
+        CLEANUP_POLICY,
+        LOG_COMPACTION,
+        COMPACTION_LAG,
+        TOMBSTONE_RETENTION,
+        BATCH_BYTES,
+        UNKNOWN_SCHEMAS,
+        LOAD_PROGRESS,
+    ];
 
     /// Parses a setting. Several limits are separated by commas, and `default` resets the setting.
     ///
@@ -182,7 +210,13 @@ impl Setting {
     }
 
     pub(crate) fn apply(&self, metadata: &mut StreamMetadata, now_ms: u64) {
+        let was_compacted = cleanup_policy(metadata) != CleanupPolicy::Delete;
         metadata.set(self.name, self.text.clone(), now_ms);
+        // Earlier versions promised to keep the whole log, so only a topic that gets the policy now is compacted unasked.
+        let is_compacted = cleanup_policy(metadata) != CleanupPolicy::Delete;
+        if is_compacted && !was_compacted && metadata.setting(LOG_COMPACTION).is_none() {
+            metadata.set(LOG_COMPACTION, Some("on".to_owned()), now_ms);
+        }
         // The operator has now set `expire` explicitly. Forget the limit of any earlier `--expire NAME=…` option, so
         // that the absence of that option no longer suspends retention.
         if self.name == EXPIRE && metadata.setting(EXPIRE_BY_OPTION).is_some() {
@@ -196,7 +230,10 @@ pub(crate) fn validate_setting(name: &str, text: &str) -> Result<(), String> {
     match name {
         EXPIRE | EXPIRE_BY_OPTION => parse_retention(text).map(drop),
         KEEP => parse_log_retention(text).map(drop),
-        SEAL_AFTER => parse_duration(text).map(drop),
+        SEAL_AFTER | COMPACTION_LAG | TOMBSTONE_RETENTION => parse_duration(text).map(drop),
+        LOG_COMPACTION if matches!(text, "on" | "off") => Ok(()),
+        LOG_COMPACTION => Err("expected on or off".to_owned()),
+        BASE_FROM => parse_id(text).map(drop),
         PARTITIONS => parse_partitions(text).map(drop),
         CLEANUP_POLICY => CleanupPolicy::parse(text).map(drop),
         BATCH_BYTES => parse_bytes(text).map(drop),
@@ -261,8 +298,9 @@ fn remember_limits(metadata: &mut StreamMetadata, limits: &[Expiry], now_ms: u64
 impl EffectiveSettings {
     pub(crate) fn resolve(metadata: &StreamMetadata, defaults: &StreamDefaults) -> EffectiveSettings {
         let (maintenance, retention_source) = table_retention(metadata, defaults);
-        let cleanup =
-            parse_stored(metadata, CLEANUP_POLICY, CleanupPolicy::parse).unwrap_or(CleanupPolicy::Delete);
+        let cleanup = cleanup_policy(metadata);
+        let base_from = parse_stored(metadata, BASE_FROM, parse_id);
+        let is_turned_on = base_from.is_some() || metadata.setting(LOG_COMPACTION) == Some("on");
         let own_log_retention = if cleanup == CleanupPolicy::Compact {
             parse_log_retention("all").ok()
         } else {
@@ -287,7 +325,15 @@ impl EffectiveSettings {
         }
         let seal_after_text = show_duration(seal_after).replace(" 00s", "").replace(" 00m", "");
         let mut views = vec![expire_view, keep_view, view_of(metadata, SEAL_AFTER, seal_after_text)];
-        for name in [PARTITIONS, CLEANUP_POLICY, BATCH_BYTES, UNKNOWN_SCHEMAS] {
+        for name in [
+            PARTITIONS,
+            CLEANUP_POLICY,
+            LOG_COMPACTION,
+            COMPACTION_LAG,
+            TOMBSTONE_RETENTION,
+            BATCH_BYTES,
+            UNKNOWN_SCHEMAS,
+        ] {
             if metadata.setting(name).is_some() {
                 views.push(view_of(metadata, name, String::new()));
             }
@@ -305,6 +351,11 @@ impl EffectiveSettings {
             keeps_all_records: keeps_all,
             partitions: parse_stored(metadata, PARTITIONS, parse_partitions).unwrap_or(1),
             cleanup,
+            is_log_compacted: is_turned_on && cleanup != CleanupPolicy::Delete,
+            compaction_lag: parse_stored(metadata, COMPACTION_LAG, parse_duration).unwrap_or_default(),
+            tombstone_retention: parse_stored(metadata, TOMBSTONE_RETENTION, parse_duration)
+                .unwrap_or(TOMBSTONE_RETENTION_DEFAULT),
+            base_from,
             batch_bytes_max: parse_stored(metadata, BATCH_BYTES, parse_bytes),
             unknown_schemas: parse_stored(metadata, UNKNOWN_SCHEMAS, UnknownSchemas::parse),
             views,
@@ -337,7 +388,7 @@ fn table_retention(metadata: &StreamMetadata, defaults: &StreamDefaults) -> (Upk
         return (with_limits(limits), SettingSource::Stream);
     }
     // The table of a compacted topic is the copy of its state that survives the loss of the log.
-    if parse_stored(metadata, CLEANUP_POLICY, CleanupPolicy::parse) == Some(CleanupPolicy::Compact) {
+    if cleanup_policy(metadata) == CleanupPolicy::Compact {
         return (with_limits(Vec::new()), SettingSource::Default);
     }
     let general = with_limits(defaults.retention_limits(None).unwrap_or_default());
@@ -347,6 +398,14 @@ fn table_retention(metadata: &StreamMetadata, defaults: &StreamDefaults) -> (Upk
         return (with_limits(Vec::new()), SettingSource::Suspended);
     }
     (general, SettingSource::Default)
+}
+
+fn cleanup_policy(metadata: &StreamMetadata) -> CleanupPolicy {
+    parse_stored(metadata, CLEANUP_POLICY, CleanupPolicy::parse).unwrap_or(CleanupPolicy::Delete)
+}
+
+fn parse_id(text: &str) -> Result<TransId, String> {
+    text.parse().ok().and_then(TransId::new).ok_or_else(|| "expected a record id".to_owned())
 }
 
 fn parse_stored<T>(

@@ -1,7 +1,7 @@
 //! `back_up`: online backup of a data directory.
 //!
-//! Each stream is copied consistently: first its table, and then its log, which contains every record that the copied
-//! table lacks. Writing the backup's identity file is the commit point.
+//! Each stream is copied consistently: first its table and its base, and then its log, which contains every record that
+//! their copies lack. Writing the backup's identity file is the commit point.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -12,6 +12,7 @@ use rtrans::{Likeness, Reader, TransId};
 use sealer::copy_table;
 use serde_json::Value;
 
+use crate::base::{Base, store as base_store};
 use crate::error::{Error, Superseded};
 use crate::journal::is_reconciled;
 use crate::journal::remote_files::RemoteFiles;
@@ -303,7 +304,7 @@ impl BackupJob {
         }
     }
 
-    /// Copies a stream's table, then its log, and then its groups' offsets. Returns `None` if the parts do not fit together,
+    /// Copies a stream's table and base, then its log, and then its groups' offsets. Returns `None` if the parts do not fit together,
     /// as when the log was meanwhile trimmed past the end of the copied table.
     fn try_copy_stream(&self, table: &str, metadata: &StreamMetadata) -> Result<Option<BackupReport>, Error> {
         let folder = metadata.folder();
@@ -320,6 +321,12 @@ impl BackupJob {
                 }
                 Err(error) => return Err(error.into()),
             }
+        }
+
+        let mut base = CopiedBase::default();
+        if let Some(stores) = &self.tables {
+            base = copy_base(&stores.source.store_in(&folder), &stores.target.store_in(&folder))?;
+            damage = damage.or(base.damage.take());
         }
 
         self.to.clear(table)?;
@@ -351,6 +358,12 @@ impl BackupJob {
 
         let log = location.open_reader()?;
         if !self.copy_group_offsets(table, &log)? {
+            return Ok(None);
+        }
+        if let Some(stores) = &self.tables
+            && log.first_id().get() > base.end
+            && base_store::latest(&stores.source.store_in(&folder))?.number > base.number
+        {
             return Ok(None);
         }
         let mut bytes = copied.bytes;
@@ -385,6 +398,35 @@ impl BackupJob {
             }
         }
         Ok(true)
+    }
+}
+
+#[derive(Default)]
+struct CopiedBase {
+    /// The number of its manifest, or 0 if the stream has none.
+    number: u64,
+    /// The id after its last record.
+    end: u64,
+    damage: Option<String>,
+}
+
+/// Copies the compacted records of a topic. A restored server rebuilds damaged ones from the table.
+fn copy_base(source: &Store, target: &Store) -> Result<CopiedBase, Error> {
+    let latest = base_store::latest(source)?;
+    let skipped = |reason: &str| CopiedBase {
+        number: latest.number,
+        end: 0,
+        damage: (latest.number > 0).then(|| format!("its compacted records were skipped: {reason}")),
+    };
+    let Some(manifest) = latest.manifest.clone() else { return Ok(skipped("their manifest is corrupt")) };
+    let base = Base::new(source, latest.number, manifest);
+    match base_store::copy(&base, target) {
+        Ok(()) => Ok(CopiedBase { number: base.number, end: base.end().get(), damage: None }),
+        Err(sealer::Error::Damaged { .. }) if base_store::latest(source)?.number > base.number => {
+            Err(Error::unavailable("a topic is compacted faster than it can be copied"))
+        }
+        Err(error @ sealer::Error::Damaged { .. }) => Ok(skipped(&error.to_string())),
+        Err(error) => Err(error.into()),
     }
 }
 

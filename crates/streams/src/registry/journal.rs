@@ -9,6 +9,7 @@ use crate::error::{Error, NotOwner};
 use crate::journal::Journal;
 use crate::metadata::owner::{Challenge, Owner};
 use crate::metadata::ownership::fenced;
+use crate::node::Node;
 use crate::registry::Streams;
 use crate::task::blocking;
 
@@ -31,6 +32,12 @@ impl Streams {
     /// Returns whether changes to named streams are acknowledged only after their commit in the bucket.
     pub fn acks_from_bucket(&self) -> bool {
         self.journal().is_some_and(Journal::acks_from_bucket)
+    }
+
+    /// Returns whether this process has succeeded an owner with another data directory. May block on the store.
+    pub fn has_taken_over(&self) -> bool {
+        let is_successor = |node: &Node| node.ownership.number_and_id().is_ok_and(|(number, _)| number > 1);
+        self.node().is_ok_and(|node| node.is_taking_over && is_successor(node))
     }
 
     /// Returns the replication lag: the age of the oldest change that is not in the bucket. `None` without a journal.

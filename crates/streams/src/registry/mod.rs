@@ -467,6 +467,11 @@ impl Streams {
         let table = show_bytes(usage.table_bytes);
         let largest =
             format!("; the largest stream is {name}, with {log} in its log and {table} in its table");
+        if stream.is_compacted() && !stream.settings().is_log_compacted {
+            return Some(format!(
+                "{largest}; it is a compacted topic, whose log shrinks after `loghold stream set {name} log-compaction=on`"
+            ));
+        }
         if stream.is_compacted() {
             return Some(format!(
                 "{largest}; it is a compacted topic, so `expire` and `keep` shrink its log only after `loghold stream set {name} cleanup-policy=delete`"

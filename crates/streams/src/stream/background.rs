@@ -1,4 +1,4 @@
-//! The background tasks of a stream: health checks, log retention, table polling, sealing and maintenance.
+//! The background tasks of a stream: health checks, log retention, log compaction, table polling, sealing and maintenance.
 //!
 //! Each kind of task has its own interval and concurrency limit, so that a hung store does not delay the health checks
 //! of logs.
@@ -42,7 +42,11 @@ pub(crate) struct TaskSchedule {
     table_permits: Semaphore,
     sealer_permits: Semaphore,
     keeper_permits: Semaphore,
+    compaction_permits: Semaphore,
 }
+
+/// Each merge of log compaction may take a third of the memory pool that it shares with the sealers.
+const COMPACTIONS_MAX: usize = 1;
 
 /// The delay after a step has panicked. The panic has already printed its message.
 const DELAY_AFTER_PANIC: Duration = Duration::from_secs(2);
@@ -65,6 +69,7 @@ impl TaskSchedule {
             table_permits: Semaphore::new(workers.tables),
             sealer_permits: Semaphore::new(workers.sealers),
             keeper_permits: Semaphore::new(workers.keepers),
+            compaction_permits: Semaphore::new(COMPACTIONS_MAX),
         }
     }
 
@@ -80,11 +85,12 @@ impl TaskSchedule {
             table_permits: Semaphore::new(Semaphore::MAX_PERMITS),
             sealer_permits: Semaphore::new(Semaphore::MAX_PERMITS),
             keeper_permits: Semaphore::new(Semaphore::MAX_PERMITS),
+            compaction_permits: Semaphore::new(Semaphore::MAX_PERMITS),
         }
     }
 }
 
-/// Runs the health checks and the retention of a stream's log. While disk space is low, also trims the records that all
+/// Runs the health checks, the retention and the compaction of a stream's log. While disk space is low, also trims the records that all
 /// consumers have read. Never returns.
 pub(crate) async fn run_log_tasks(stream: Stream, schedule: Arc<TaskSchedule>) {
     let check = async {
@@ -109,7 +115,18 @@ pub(crate) async fn run_log_tasks(stream: Stream, schedule: Arc<TaskSchedule>) {
             tokio::time::sleep_until(began + LogRetention::INTERVAL).await;
         }
     };
-    tokio::join!(check, retention);
+    let compaction = async {
+        loop {
+            let next_step =
+                run_step(&stream, &schedule.compaction_permits, Stream::run_compaction_step).await;
+            match next_step.unwrap_or(NextStep::After(DELAY_AFTER_PANIC)) {
+                NextStep::Now => {}
+                NextStep::After(delay) => sleep(delay).await,
+                NextStep::WhenWoken => break,
+            }
+        }
+    };
+    tokio::join!(check, retention, compaction);
 }
 
 /// Runs the polling, sealing and maintenance of one output. Never returns.

@@ -54,6 +54,9 @@ impl Stream {
     pub(crate) fn apply_log_retention(&self) {
         let rules = self.log_retention();
         let apply = || -> Result<(), Error> {
+            if self.is_trimmed_by_compaction() {
+                return Ok(());
+            }
             if !rules.is_empty() {
                 LogRetention::apply(&rules, &self.writer_for_trim()?)?;
             }
@@ -184,6 +187,7 @@ impl NamedStream {
         }
         all.extend(conditions);
         all.extend(self.schema_conditions());
+        all.extend(self.compaction_conditions());
         if let Some(limit) = &state.settings().missing_limit {
             all.push(ConditionKind::RetentionSuspended.with_message(format!(
                 "retention is suspended for {name}: its own limit has gone missing, and the default for all \

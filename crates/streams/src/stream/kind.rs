@@ -115,8 +115,8 @@ impl Stream {
         self.stream_settings().map(|settings| settings.seal_after)
     }
 
-    /// Returns whether the cleanup policy includes `compact`. Applications keep their state in such a log, so only its
-    /// own retention rules may remove records. Loghold performs no log compaction by key.
+    /// Returns whether the cleanup policy includes `compact`. Applications keep their state in such a log, so only
+    /// compaction and its own retention rules may remove records.
     pub(crate) fn is_compacted(&self) -> bool {
         self.stream_settings().is_some_and(|settings| settings.cleanup != CleanupPolicy::Delete)
     }
@@ -183,6 +183,16 @@ impl Stream {
         }
     }
 
+    /// Runs one step of log compaction, and returns when to run the next step.
+    pub(crate) fn run_compaction_step(&self) -> NextStep {
+        self.as_named().map_or(NextStep::WhenWoken, |named| named.compaction_step())
+    }
+
+    /// Returns whether only compaction may trim the log, because it continues a base. Does not block.
+    pub(crate) fn is_trimmed_by_compaction(&self) -> bool {
+        self.is_compacted() && self.stream_settings().is_some_and(|settings| settings.base_from.is_some())
+    }
+
     /// Adds the health conditions that only a named stream has.
     pub(super) fn with_table_conditions(&self, conditions: Vec<Condition>) -> Vec<Condition> {
         match self.as_named() {
@@ -221,10 +231,11 @@ impl Stream {
         }
     }
 
-    /// Aborts any table rewrite for a pin (a column type override), which could delay the stream's removal for hours.
+    /// Aborts any merge, and any table rewrite for a pin, which could delay the stream's removal for hours.
     pub(super) fn before_end(&self) {
         if let Some(state) = self.named_state() {
             state.abort_pins("the stream was removed");
+            state.compaction.cancel();
         }
     }
 
@@ -233,6 +244,7 @@ impl Stream {
     pub(super) fn before_close(&self) {
         if let Some(state) = self.named_state() {
             state.crash_guard.close();
+            state.compaction.cancel();
         }
     }
 }

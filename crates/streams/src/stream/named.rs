@@ -27,6 +27,7 @@ use crate::stream::deletion::requests::{ErasureRequest, Erasures};
 use crate::stream::pinning::PinControl;
 use crate::stream::recovery::alignment::IdAlignment;
 use crate::stream::schema_health::{Postponed, SchemaHealth};
+use crate::stream::topics::compaction::Compaction;
 use crate::stream::topics::offsets::CommitLocks;
 use crate::stream::topics::readers::ActiveReaders;
 use crate::stream::topics::topic::PartitionState;
@@ -75,6 +76,7 @@ pub(crate) struct NamedState {
     pub(super) schema_health: SchemaHealth,
     pub(crate) crash_guard: Arc<CrashLoopGuard>,
     pub(super) partitions: PartitionState,
+    pub(crate) compaction: Compaction,
     pub(super) readers: Mutex<ActiveReaders>,
     pub(super) commit_locks: CommitLocks,
 }
@@ -89,6 +91,7 @@ impl NamedState {
 
         let named = NamedState {
             partitions: PartitionState::default(),
+            compaction: Compaction::default(),
             readers: Mutex::default(),
             commit_locks: CommitLocks::default(),
             name: metadata.name.clone(),

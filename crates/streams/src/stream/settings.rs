@@ -6,7 +6,7 @@ use sealer::{Expiry, Upkeep};
 use crate::error::Error;
 use crate::metadata::StreamMetadata;
 use crate::metadata::settings::{
-    CLEANUP_POLICY, CleanupPolicy, EXPIRE, EffectiveSettings, KEEP, PARTITIONS, Setting,
+    CLEANUP_POLICY, CleanupPolicy, EXPIRE, EffectiveSettings, KEEP, LOG_COMPACTION, PARTITIONS, Setting,
 };
 use crate::stream::NamedStream;
 
@@ -44,6 +44,14 @@ impl NamedStream {
                 "{} has {} partitions, and that number can only increase",
                 state.name,
                 self.partitions()
+            )));
+        }
+        let is_turned_off = |setting: &Setting| setting.name == LOG_COMPACTION && setting.value() != "on";
+        if self.settings().base_from.is_some() && settings.iter().any(is_turned_off) {
+            return Err(Error::Invalid(format!(
+                "the log of {} has been compacted already: to keep further records, set compaction-lag, or \
+                 cleanup-policy=delete",
+                state.name
             )));
         }
         let may_lack_values = !metadata.has_only_plain_pins() || !metadata.schemas.is_empty();

@@ -32,11 +32,16 @@ pub struct StreamInfo {
 }
 
 impl NamedStream {
+    /// Returns [`StreamInfo::id`]. Does not block.
+    pub fn id(&self) -> Option<String> {
+        self.state.metadata().id.clone()
+    }
+
     /// Returns the stream's identity and settings. Does not block.
     pub fn info(&self) -> StreamInfo {
         let store = self.state.table_store().url().to_owned();
         let settings = EffectiveSettings::clone(&self.settings());
-        StreamInfo { id: self.state.metadata().id.clone(), store, settings }
+        StreamInfo { id: self.id(), store, settings }
     }
 
     /// Returns the stream's table with every record that was acknowledged before this call.

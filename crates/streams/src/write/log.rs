@@ -35,7 +35,8 @@ impl Change for Trim {
         permit: WritePermit,
     ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
         permit.run_blocking(move |stream| {
-            if !self.force {
+            // The records after a base could not be merged into it.
+            if !self.force || stream.is_trimmed_by_compaction() {
                 stream.ensure_not_compacted()?;
             }
             trim(&stream.writer_for_trim()?, &self)
@@ -60,6 +61,12 @@ impl Change for Truncate {
             let writer = stream.log().writer()?;
             let _offset_assignment_lock = offset_assignment_lock;
             let _paused_loads = paused_loads;
+            // The log may not have finalized the records that another server has merged.
+            if let Some(last) = stream.load_base()?.and_then(|base| base.end().previous())
+                && self.after < last.get()
+            {
+                return Err(Error::Sealed(format!("the records up to {last} are compacted, which is final")));
+            }
             let _commits = stream.prepare_groups_for_rollback()?;
             if !self.force {
                 ensure_not_used_by_kafka(writer.reader())?;

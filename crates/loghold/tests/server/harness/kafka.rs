@@ -10,6 +10,7 @@ use super::{TIMEOUT, TestServer};
 
 pub(crate) const LATEST: i64 = -1;
 pub(crate) const EARLIEST: i64 = -2;
+pub(crate) const UNKNOWN_MEMBER_ID: i16 = 25;
 
 /// One connection. It ends with the server's process.
 pub(crate) struct KafkaClient(TcpStream);
@@ -155,6 +156,11 @@ impl KafkaClient {
     }
 
     pub(crate) fn commit(&mut self, group: &str, offsets: &[(i32, i64)], metadata: &str) {
+        assert_eq!(self.try_commit(group, offsets, metadata), vec![0; offsets.len()]);
+    }
+
+    /// Commits as a client outside the group, and returns each partition's error code.
+    pub(crate) fn try_commit(&mut self, group: &str, offsets: &[(i32, i64)], metadata: &str) -> Vec<i16> {
         let mut body = Vec::new();
         put_string(&mut body, group);
         body.put_i32(-1);
@@ -164,7 +170,7 @@ impl KafkaClient {
             body.put_i64(*offset);
             put_string(body, metadata);
         });
-        assert_eq!(get_partitions(self.call(8, 2, &body), Bytes::get_i16), vec![0; offsets.len()]);
+        get_partitions(self.call(8, 2, &body), Bytes::get_i16)
     }
 
     /// Returns a group's offset and metadata in each of the first partitions.

@@ -24,8 +24,14 @@ pub(crate) struct SettingsParams {
     seal_after: Option<String>,
     /// The Kafka partition count, which can only increase
     partitions: Option<String>,
-    /// `delete`, `compact`, which keeps every record in the log, `compact,delete`, or `default`
+    /// `delete`, `compact`, which keeps the last record of each key, `compact,delete`, or `default`
     cleanup_policy: Option<String>,
+    /// `on`, or `off` for a compacted topic that keeps its whole log
+    log_compaction: Option<String>,
+    /// The age up to which a record is not compacted, or `default`
+    compaction_lag: Option<String>,
+    /// How long a tombstone stays after its first compaction, or `default`
+    tombstone_retention: Option<String>,
     /// The largest batch that a Kafka producer may send, or `default`
     batch_bytes: Option<String>,
     /// What happens to a Kafka record whose schema id is unknown: `refuse`, `accept`, or `default`
@@ -52,6 +58,9 @@ pub(crate) async fn update(call: RequestContext, params: SettingsParams) -> Resu
         ("seal-after", params.seal_after),
         ("partitions", params.partitions),
         ("cleanup-policy", params.cleanup_policy),
+        ("log-compaction", params.log_compaction),
+        ("compaction-lag", params.compaction_lag),
+        ("tombstone-retention", params.tombstone_retention),
         ("batch-bytes", params.batch_bytes),
         ("unknown-schemas", params.unknown_schemas),
         ("load-progress", params.load_progress),

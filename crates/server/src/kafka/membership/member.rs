@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_wire::{JoinGroupRequest, JoinGroupResponse, KafkaError, KafkaResult};
+use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot::Sender;
 
 /// The client behind a member, as `DescribeGroups` reports it.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(in crate::kafka) struct ClientInfo {
     pub(in crate::kafka) id: String,
     pub(in crate::kafka) host: String,
@@ -47,7 +48,7 @@ pub(in crate::kafka) fn member_memory_usage(request: &JoinGroupRequest) -> usize
     2 * size_of::<MemberState>() + 2 * strings.sum::<usize>() + metadata.sum::<usize>()
 }
 
-pub(super) fn duration_from_ms(milliseconds: i32) -> Duration {
+pub(in crate::kafka) fn duration_from_ms(milliseconds: i32) -> Duration {
     Duration::from_millis(milliseconds.try_into().unwrap_or(0))
 }
 

@@ -12,6 +12,7 @@ use rtrans::{Likeness, Log, Place, TransId};
 
 use crate::error::{Error, Limit, WrongLog};
 use crate::id_set::IdSet;
+use crate::log::group_name::is_group_consumer;
 use crate::log::trim::{Trim, blocking_consumers, trim};
 use crate::metadata::deletions::Deletions;
 use crate::output::NextStep;
@@ -45,7 +46,7 @@ pub struct ErasureProgress {
     /// What prevents the removal of erased records from the log, such as the names of consumers that have not read
     /// them.
     pub log_blocked_by: Option<String>,
-    /// Whether the stream is a compacted topic, whose erased records stay in the log until log retention removes them.
+    /// Whether the stream is a compacted topic that keeps its whole log, with the erased records.
     pub is_log_kept: bool,
     /// The error of the last attempt to advance the erasures. The attempt will be retried.
     pub failure: Option<String>,
@@ -145,7 +146,7 @@ impl NamedStream {
     }
 
     /// Returns how many other records erasing `records` would remove from the log, which is trimmed by whole data
-    /// files. Returns `None` for a compacted topic, whose log an erasure does not trim.
+    /// files. Returns `None` for a compacted topic, which loses only superseded ones.
     ///
     /// # Errors
     /// Those of the log.
@@ -195,7 +196,7 @@ impl NamedStream {
             remaining_grace: (in_files > 0).then_some(grace_left),
             in_log,
             log_blocked_by: if in_log > 0 { obstacles.log_blocked_by } else { None },
-            is_log_kept: self.is_compacted(),
+            is_log_kept: self.is_compacted() && !self.settings().is_log_compacted,
             failure: obstacles.failure,
             opened_ms: state.opened_ms,
         })
@@ -241,9 +242,11 @@ impl NamedStream {
             return Ok(());
         };
         let log = self.writer_for_trim()?;
-        // An erasure never trims a compacted topic, so it finishes only when log retention has removed the data file
+        let is_log_compacted = self.settings().is_log_compacted;
+        // Without compaction, an erasure in a compacted topic finishes only when log retention has removed the data file
         // with the last erased record.
         if self.is_compacted()
+            && !is_log_compacted
             && log.file_end_of(TransId::new(last).unwrap_or(TransId::FIRST))? > log.first_id()
         {
             locked(&state.erasures.obstacles).log_blocked_by = Some("its cleanup-policy".to_owned());
@@ -269,7 +272,15 @@ impl NamedStream {
 
         let mut blockers: Vec<String> =
             blocking_consumers(&log, end)?.into_iter().map(|blocker| blocker.name).collect();
-        let is_read = end > log.first_id()
+        if is_log_compacted {
+            self.request_merge(end);
+            blockers.retain(|consumer| !is_group_consumer(consumer));
+            if end > log.first_id() && !self.settings().compaction_lag.is_zero() {
+                blockers.push("log compaction, after its compaction-lag".to_owned());
+            }
+        }
+        let is_read = !is_log_compacted
+            && end > log.first_id()
             && self.has_reader_before(end, state.erasures.all()?.iter().any(|request| request.is_read));
         state.erasures.update(|pending| {
             for request in pending {
@@ -282,7 +293,11 @@ impl NamedStream {
         }
         locked(&state.erasures.obstacles).log_blocked_by =
             (!blockers.is_empty()).then(|| blockers.join(", "));
-        if !blockers.is_empty() {
+        // Compaction wakes this task after it has trimmed the log, or deleted a base.
+        if !blockers.is_empty()
+            || (is_log_compacted && end > log.first_id())
+            || self.has_deletions_in_base()?
+        {
             return Ok(());
         }
 

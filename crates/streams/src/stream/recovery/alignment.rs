@@ -181,7 +181,7 @@ impl NamedStream {
         let in_log = outlook.first_unsealed.ok_or_else(unjoined)?;
         let sealed = outlook.dataset.last_sealed();
         let is_shifted = sealed > 0 && in_log.get() != sealed + 1;
-        Ok(is_shifted || state.deletions().last_id() >= self.reader()?.next_id().get())
+        Ok(is_shifted || self.first_unused_id(self.load_base()?.as_deref()) > self.reader()?.next_id())
     }
 
     /// Drops the requested ids that are in neither the log nor the table, because other records will get them.

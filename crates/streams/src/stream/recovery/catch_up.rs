@@ -7,13 +7,17 @@ use std::ops::Range;
 use std::time::SystemTime;
 
 use chunk_store::{Role, is_sealer, open_consumer};
-use rtrans::{Batch, ConsumerStatus, Log, Reader, Record, TransId, TypeNo};
+use rtrans::{Batch, Log, Reader, Record, TransId, TypeNo};
 use sealer::{Envelope, Stamp};
 
+use crate::base::Base;
 use crate::error::Error;
 use crate::id_set::IdSet;
+use crate::log::group_name::is_group_consumer;
+use crate::log::index_entry::IndexEntry;
+use crate::log::retention::LogRetention;
 use crate::metadata::name::SEALER;
-use crate::metadata::settings::{CleanupPolicy, LOAD_PROGRESS, LOST};
+use crate::metadata::settings::{LOAD_PROGRESS, LOST};
 use crate::stream::recovery::history::{Prefix, TableHistory};
 use crate::stream::{NamedStream, rows};
 
@@ -28,6 +32,8 @@ struct Refill<'a> {
     stream: &'a NamedStream,
     log: &'a Log,
     timeline: u64,
+    /// The offsets at the end of the base, if the log begins there.
+    base_end: Option<IndexEntry>,
     erased: IdSet,
     /// The stamps of the erased records that were not in partition 0.
     stamps: BTreeMap<u64, Stamp>,
@@ -40,7 +46,13 @@ struct Refill<'a> {
 }
 
 impl NamedStream {
-    pub(super) fn catch_up(&self, log: &Log, table: &TableHistory, prefix: Prefix) -> Result<(), Error> {
+    pub(super) fn catch_up(
+        &self,
+        log: &Log,
+        table: &TableHistory,
+        base: Option<&Base>,
+        prefix: Prefix,
+    ) -> Result<(), Error> {
         let store = table.chain.store();
         let origin = &table.origin;
         let Some(head) = table.chain.head() else { return Ok(()) };
@@ -55,18 +67,26 @@ impl NamedStream {
         origin.continue_after_catch_up(store, head, log.reader(), timeline)?;
         log.adopt_sources(Vec::new(), true)?;
 
-        let first = self.first_to_refill(log, table, prefix)?;
-        let first = first.max(self.first_with_sent_value(first)?).clamp(next.get(), table.end.get());
+        // Groups read the base, and other consumers only the log.
+        let is_held = other_consumers(log)?.iter().any(|consumer| !is_group_consumer(consumer));
+        let base = base.filter(|base| base.end() > next && !base.manifest.offsets.is_empty() && !is_held);
         let mut refill = Refill {
             stream: self,
             log,
             timeline,
+            base_end: None,
             erased: self.state.deletions().erased,
             stamps: BTreeMap::new(),
             pending: Vec::new(),
             pending_bytes: 0,
             available_min: self.state.node.disk_space.available() / 4 * 3,
         };
+        if let Some(base) = base {
+            refill.skip_base(base)?;
+        }
+        let first = self.first_to_refill(log, table, prefix)?;
+        let first =
+            first.max(self.first_with_sent_value(first)?).min(table.end.get()).max(log.next_id().get());
         refill.skip_to(first)?;
         refill.copy(table, first..table.end.get())?;
         log.sync()?;
@@ -87,7 +107,8 @@ impl NamedStream {
     }
 
     fn first_to_refill(&self, log: &Log, table: &TableHistory, prefix: Prefix) -> Result<u64, Error> {
-        if self.settings().cleanup == CleanupPolicy::Compact {
+        let has_consumers = !other_consumers(log)?.is_empty();
+        if self.is_compacted() {
             let message = "its log is being rebuilt from its table: a Kafka group whose commits were lost starts at its \
                 auto.offset.reset position";
             tracing::warn!(stream = self.name(), "{message}");
@@ -97,14 +118,41 @@ impl NamedStream {
                 let message = "its compacted topic is not refilled from the rows that lack a dropped column";
                 tracing::warn!(stream = self.name(), "{message}");
             }
-            return Ok(incomplete.saturating_add(1));
+            let first = incomplete.saturating_add(1).max(log.next_id().get());
+            // The log must continue a base without a gap, and retention spares what a consumer has not read.
+            let needs_all = has_consumers || self.settings().base_from.is_some();
+            return if needs_all { Ok(first) } else { self.first_within_retention(first..table.end.get()) };
         }
-        let has_consumers = log.consumers()?.iter().any(|consumer| !is_sealer(log.reader(), &consumer.name));
         let is_near =
             log.reader().last_id().is_some() && table.end.get() - log.next_id().get() <= UNCONSUMED_MAX;
         let first = if has_consumers || is_near { log.next_id() } else { table.end };
         Ok(table.shifted(prefix, prefix.end.get()).unwrap_or(first.get()))
     }
+
+    /// Returns the first of the rows `ids` that is younger than the log's retention, or their end.
+    fn first_within_retention(&self, ids: Range<u64>) -> Result<u64, Error> {
+        let (age_max, _) = LogRetention::limits(&self.log_retention());
+        let oldest =
+            age_max.filter(|age| !age.is_zero()).and_then(|age| self.log().clock.wall().checked_sub(age));
+        if oldest.is_none() {
+            return Ok(ids.start);
+        }
+        let mut first = ids.start;
+        for row in rows::records(&self.state.table_store(), ids) {
+            let row = row?;
+            if row.appended_at >= oldest {
+                break;
+            }
+            first = row.id.get() + 1;
+        }
+        Ok(first)
+    }
+}
+
+/// Returns the names of a log's consumers, apart from its sealer.
+fn other_consumers(log: &Log) -> Result<Vec<String>, Error> {
+    let names = log.consumers()?.into_iter().map(|consumer| consumer.name);
+    Ok(names.filter(|name| !is_sealer(log.reader(), name)).collect())
 }
 
 /// Returns the timeline on which a log catches up with the chunk `head`. A repeated attempt gets the same one, and so the
@@ -119,6 +167,14 @@ fn refill_timeline(log: &Reader, head: &str) -> u64 {
 }
 
 impl Refill<'_> {
+    /// Makes the log begin at the end of `base`, which has all that groups need of the earlier records.
+    fn skip_base(&mut self, base: &Base) -> Result<(), Error> {
+        self.log.trim_before(self.log.next_id())?;
+        self.log.skip_to(base.end(), self.timeline)?;
+        self.base_end = Some(base.end_entry());
+        Ok(())
+    }
+
     fn copy(&mut self, table: &TableHistory, ids: Range<u64>) -> Result<(), Error> {
         if self.stream.partitions() > 1 && self.erased.count_in(ids.clone()) > 0 {
             self.find_stamps(ids.clone())?;
@@ -180,7 +236,10 @@ impl Refill<'_> {
     /// records keep their offsets, and none is used again.
     fn find_stamps(&mut self, ids: Range<u64>) -> Result<(), Error> {
         let mut free: BTreeSet<u64> = self.erased.within(ids.clone()).iter().collect();
-        let start = self.stream.end_offsets_behind_table(self.log.reader())?;
+        let start = match self.base_end.take().filter(|entry| entry.id().get() == ids.start) {
+            Some(entry) => entry,
+            None => self.stream.end_offsets_behind_table(self.log.reader())?,
+        };
         let end = self.stream.table_end()?;
         let rows = self.rows(ids.clone());
 
@@ -250,10 +309,7 @@ impl Refill<'_> {
         let records = end.saturating_sub(self.log.next_id().get());
         let Some(end) = TransId::new(end).filter(|_| records > 0) else { return Ok(()) };
         self.log.skip_to(end, self.timeline)?;
-        for ConsumerStatus { name: consumer, .. } in self.log.consumers()? {
-            if is_sealer(self.log.reader(), &consumer) {
-                continue;
-            }
+        for consumer in other_consumers(self.log)? {
             let message = "records that the consumer has not read are now only in the table, or are gone";
             tracing::warn!(stream = self.stream.name(), consumer, records, "{message}");
             // A Kafka client whose offset is before the start of the log would skip to its end.

@@ -14,6 +14,7 @@ use host::locked;
 use rtrans::{Log, Reader, TransId};
 use sealer::Halt;
 
+use crate::base::Base;
 use crate::error::Error;
 use crate::stream::NamedStream;
 use crate::stream::recovery::history::{Prefix, TableHistory, sealer_position};
@@ -28,6 +29,8 @@ impl NamedStream {
         state.node.ownership.ensure_owner()?;
         state.merge_with_store()?;
         self.withdraw_undated_pins()?;
+        state.compaction.forget_base();
+        let base = self.load_base()?;
 
         // The records of a lost timeline would look like those of another log.
         let refreshed = output.refresh_and_share();
@@ -47,7 +50,7 @@ impl NamedStream {
             };
             let log = self.reader()?;
             let divergence = self.find_divergence(&log, &table)?;
-            let would_reuse_ids = state.deletions().last_id() >= log.next_id().get();
+            let would_reuse_ids = self.first_unused_id(base.as_deref()) > log.next_id();
             let is_unfinished = dir.is_joining(&state.table) || !dir.diverged_logs(&state.table)?.is_empty();
             if divergence.is_none() && !would_reuse_ids && !is_unfinished {
                 return Ok(());
@@ -56,7 +59,8 @@ impl NamedStream {
             state.alignment.may_join.store(true, Ordering::Relaxed);
             state.alignment.is_joining.store(true, Ordering::Relaxed);
             let _commits = self.prepare_groups_for_rollback()?;
-            let joined = self.log().change_exclusively(|log| self.join(log, &table, divergence));
+            let joined =
+                self.log().change_exclusively(|log| self.join(log, &table, base.as_deref(), divergence));
             *locked(&state.alignment.failure) = joined.as_ref().err().map(ToString::to_string);
             joined
         })?;
@@ -81,7 +85,19 @@ impl NamedStream {
         Ok((end < log.next_id() && !missed.is_empty()).then_some(Prefix { end, ..prefix }))
     }
 
-    fn join(&self, log: &Log, table: &TableHistory, divergence: Option<Prefix>) -> Result<(), Error> {
+    /// Returns the id after those that a deletion or the base refers to. No new record may get a lower one.
+    pub(super) fn first_unused_id(&self, base: Option<&Base>) -> TransId {
+        let after_deletions = TransId::after(TransId::new(self.state.deletions().last_id()));
+        base.map_or(after_deletions, |base| base.end().max(after_deletions))
+    }
+
+    fn join(
+        &self,
+        log: &Log,
+        table: &TableHistory,
+        base: Option<&Base>,
+        divergence: Option<Prefix>,
+    ) -> Result<(), Error> {
         let state = &self.state;
         let dir = &state.node.dir;
         if let Some(prefix) = divergence.filter(|prefix| prefix.end < log.next_id()) {
@@ -93,12 +109,12 @@ impl NamedStream {
         dir.begin_join(&state.table)?;
         self.merge_deletions(log.reader())?;
         if let Some(prefix) = divergence {
-            self.catch_up(log, table, prefix)?;
+            self.catch_up(log, table, base, prefix)?;
         }
         if log.next_id() == table.end {
             self.index_by_table(log.reader())?;
         }
-        log.skip_to(TransId::after(TransId::new(state.deletions().last_id())), log.new_timeline()?)?;
+        log.skip_to(self.first_unused_id(base), log.new_timeline()?)?;
         for name in dir.diverged_logs(&state.table)? {
             match self.append_remainder(log, table, &name)? {
                 Some(reason) => dir.set_diverged_aside(&name, &reason)?,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
 use quantity::counted;
-use rtrans::{Batch, KeyedAppend, Log, Place, Reader, RecordRef, TransId};
+use rtrans::{Batch, KeyedAppend, Log, Place, Reader, Record, RecordRef, TransId};
 use sealer::{Drops, Stamp};
 
 use crate::error::{Error, Superseded};
@@ -330,13 +330,23 @@ impl<'a> Remainder<'a> {
         // More partitions move keys to other ones. Otherwise each partition has keys of its own.
         let set_at = UNIX_EPOCH + Duration::from_millis(stream.state.metadata().set_at_ms(PARTITIONS));
         conflicts.has_moved_keys = self.has_missed_partitions || append_time(old, first) <= Some(set_at);
-        for record in rows::from_log_or_table(log.reader(), self.table.chain.store(), since..log.next_id()) {
-            let record = record?;
+        let mut add = |record: &Record| {
             let id = record.id.get();
             if !own.contains(id) {
                 let is_copy =
                     self.recovered.iter().any(|run| (run.after + 1..=self.last_of(run.onto)).contains(&id));
-                conflicts.add_write(&record, is_copy);
+                conflicts.add_write(record, is_copy);
+            }
+        };
+        for record in rows::from_log_or_table(log.reader(), self.table.chain.store(), since..log.next_id()) {
+            add(&record?);
+        }
+        // The base also has the records whose rows have expired.
+        if let Some(base) = stream.load_base()?.filter(|_| !stream.settings().maintenance.expire.is_empty()) {
+            for segment in base.segments().iter().filter(|segment| segment.ids().end > since.get()) {
+                for kept in base.read(segment)?.iter().filter(|kept| kept.record.id >= since) {
+                    add(&kept.record.to_record());
+                }
             }
         }
         Ok(conflicts)

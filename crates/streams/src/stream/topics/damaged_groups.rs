@@ -74,6 +74,7 @@ impl NamedStream {
             {
                 let end = self.table_end()?;
                 let topic = self.load_topic(|| Ok(end.clone()))?;
+                let topic = self.with_base(topic, self.load_base()?)?;
                 stored.map_offsets(|partition, offset| {
                     offset.min(end.offset(partition)).max(topic.offsets(partition).start)
                 });

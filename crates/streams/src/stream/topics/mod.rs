@@ -1,5 +1,6 @@
-//! A named stream as a Kafka topic: its partitions, its readers, and the offsets of its groups.
+//! A named stream as a Kafka topic: its partitions, its readers, its log compaction, and the offsets of its groups.
 
+pub(crate) mod compaction;
 mod damaged_groups;
 mod deleted_records;
 pub(crate) mod offsets;

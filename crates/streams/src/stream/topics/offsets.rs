@@ -124,8 +124,9 @@ impl NamedStream {
         };
 
         // The later offsets belong to other records now, which the group has not read.
-        let kept = topic.entry_at(kept_until)?;
-        stored.map_offsets(|partition, offset| offset.min(kept.offset(partition)));
+        let kept = topic.offsets_from(kept_until)?;
+        stored
+            .map_offsets(|partition, offset| offset.min(kept.get(partition as usize).copied().unwrap_or(0)));
         unsaved(stored)
     }
 
@@ -420,18 +421,22 @@ pub(crate) fn group_consumers(log: &Reader) -> Result<Vec<String>, Error> {
 
 /// Returns the offsets of a group that has only a position in the log: each partition continues after that position.
 fn migrate_position(topic: &Topic, position: u64) -> Result<StoredOffsets, Error> {
-    let entry = topic.entry_at(TransId::after(TransId::new(position)))?;
+    let offsets = topic.offsets_from(TransId::after(TransId::new(position)))?;
     // A group that has fallen behind a trim gets offsets that are out of range, so that its next fetch reports the gap.
-    let missed = (entry.id().get() - 1).saturating_sub(position);
-    let offset = |partition| (partition, (entry.offset(partition).saturating_sub(missed), String::new()));
-    Ok(StoredOffsets::new((0..topic.partitions).map(offset).collect()))
+    let missed =
+        if topic.base.is_some() { 0 } else { (topic.ids().start.get() - 1).saturating_sub(position) };
+    let offset = |(partition, next): (u32, u64)| (partition, (next.saturating_sub(missed), String::new()));
+    Ok(StoredOffsets::new((0..).zip(offsets).map(offset).collect()))
 }
 
 /// Returns the last record up to which the group needs none.
 pub(crate) fn position_for(topic: &Topic, stored: &StoredOffsets) -> u64 {
     let first_needed = |partition| {
         let offset = stored.first_needed(partition).unwrap_or(0).max(topic.offsets(partition).start);
-        topic.floor_entry(partition, offset).id()
+        match &topic.base {
+            Some(base) if offset < base.offsets(partition).end => base.first_id_from(partition, offset),
+            _ => topic.floor_entry(partition, offset).id(),
+        }
     };
     (0..topic.partitions).map(first_needed).min().unwrap_or(topic.ids().start).get() - 1
 }

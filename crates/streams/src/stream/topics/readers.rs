@@ -1,7 +1,7 @@
 //! `ActiveReaders`: tracks the fetch positions of Kafka connections, which may have no committed offset or be ahead of
 //! it.
 //!
-//! Erasure uses the positions to avoid trimming records that a connection is still reading. They also show where a
+//! Erasure and compaction use the positions to spare records that a connection is still reading. They also show where a
 //! group reads a partition for which it has committed nothing.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -118,6 +118,13 @@ impl NamedStream {
     /// rolled back.
     pub(crate) fn was_delivered(&self, next: TransId) -> bool {
         locked(&self.state.readers).delivered >= Some((self.log().first_epoch(), next))
+    }
+
+    /// Returns the first record that a Kafka connection has yet to fetch.
+    pub(crate) fn first_unfetched(&self) -> Option<TransId> {
+        let mut readers = locked(&self.state.readers);
+        readers.prune(self.log().clock.monotonic());
+        readers.positions.values().map(|position| position.next).min()
     }
 
     /// Returns whether a Kafka connection still needs a record before `id`. `was_read` says whether that was so before

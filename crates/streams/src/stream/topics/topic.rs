@@ -1,13 +1,15 @@
 //! `Topic`: a stream as Kafka clients see it. All partitions share the stream's one log, and each has its own offsets.
 
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 use std::sync::{Arc, Mutex, Weak};
 
 use host::locked;
-use rtrans::{Reader, TransId};
+use rtrans::{Reader, RecordBatch, TransId};
 use sealer::SealedTables;
 use tokio::sync::OwnedMutexGuard;
 
+use crate::base::Base;
+use crate::base::segment::TopicRecord;
 use crate::error::{Completion, Error};
 use crate::log::append::{Append, Appended};
 use crate::log::index_entry::IndexEntry;
@@ -21,6 +23,10 @@ use crate::metadata::start_offsets::StartOffsets;
 use crate::task::blocking;
 
 use crate::stream::NamedStream;
+use crate::stream::deletion::unreadable::UnreadableRecords;
+
+/// Receives records in order. After `Break`, the record counts as not visited.
+pub type Visit<'a> = &'a mut dyn FnMut(TopicRecord<'_>) -> Result<ControlFlow<()>, Error>;
 
 /// The Kafka partition state of a stream: the index that maps partition offsets to record ids, and the assigner of
 /// offsets to new records.
@@ -53,6 +59,8 @@ pub struct Topic {
     pub partitions: u32,
     /// A client with an earlier leader epoch than this must check whether the log was truncated.
     pub first_epoch: i32,
+    /// The compacted records. Readers take them from here, even if the log still has them.
+    pub base: Option<Arc<Base>>,
     index: Arc<OffsetIndex>,
     pub(super) start_offsets: Option<StartOffsets>,
 }
@@ -60,14 +68,77 @@ pub struct Topic {
 impl Topic {
     /// Returns the range of offsets in a partition.
     pub fn offsets(&self, partition: u32) -> Range<u64> {
+        let start = match &self.base {
+            Some(base) => base.offsets(partition).start,
+            None => self.index.start.offset(partition),
+        };
         let end = self.index.end.offset(partition);
-        let deleted = self.start_offsets.as_ref().and_then(|starts| starts.offsets.get(&partition));
-        self.index.start.offset(partition).max(deleted.map_or(0, |start| end.min(*start)))..end
+        start.max(self.deleted_before(partition)).min(end)..end
     }
 
-    /// Returns whether the log still has records of a partition that a client has deleted.
-    pub fn has_deleted_records(&self, partition: u32) -> bool {
-        self.offsets(partition).start > self.index.start.offset(partition)
+    /// Returns the offset before which a client has deleted the records of a partition.
+    pub(crate) fn deleted_before(&self, partition: u32) -> u64 {
+        self.start_offsets.as_ref().and_then(|starts| starts.offsets.get(&partition)).copied().unwrap_or(0)
+    }
+
+    /// Returns whether a partition begins where the log does, and not in the base or after deleted records.
+    pub fn starts_with_log(&self, partition: u32) -> bool {
+        self.offsets(partition).start == self.index.start.offset(partition)
+    }
+
+    /// Returns the first record that readers take from the log.
+    pub fn first_in_log(&self) -> TransId {
+        self.base.as_ref().map_or(self.ids().start, |base| base.end().min(self.ids().end))
+    }
+
+    /// Returns the offset of each partition from which a reader gets the records from `id` on.
+    ///
+    /// # Errors
+    /// Those of the log, and of the store if that record is compacted.
+    pub(crate) fn offsets_from(&self, id: TransId) -> Result<Vec<u64>, Error> {
+        let Some(base) = self.base.as_ref().filter(|_| id < self.ids().start) else {
+            let entry = self.entry_at(id)?;
+            return Ok((0..self.partitions).map(|partition| entry.offset(partition)).collect());
+        };
+        let mut offsets = if self.partitions == 1 { vec![id.get() - 1] } else { base.offsets_from(id)? };
+        offsets.resize(self.partitions as usize, 0);
+        Ok(offsets)
+    }
+
+    /// Iterates over the log, and skips corrupt records that an operator has marked as lost. Clients treat the offset gaps
+    /// like those of compaction.
+    pub fn batches(
+        &self,
+        unreadable: &UnreadableRecords,
+        ids: Range<TransId>,
+    ) -> impl Iterator<Item = Result<RecordBatch, rtrans::Error>> {
+        skipping_lost(self.log.batches(ids.clone()), unreadable, ids.end)
+    }
+
+    /// Visits the records `ids` of the log, the erased ones too. Returns the position at which it has stopped.
+    ///
+    /// # Errors
+    /// Those of the log, and of `visit`.
+    pub fn visit_log(
+        &self,
+        unreadable: &UnreadableRecords,
+        ids: Range<TransId>,
+        visit: Visit<'_>,
+    ) -> Result<IndexEntry, Error> {
+        let mut position = self.entry_at(ids.start)?;
+        for batch in skipping_lost(self.log.batches(ids.clone()).in_passing(), unreadable, ids.end) {
+            let batch = batch.map_err(into_retryable)?;
+            self.skip_lost(&mut position, batch.first())?;
+            for record in batch.records() {
+                let (partition, offset) = position.partition_and_offset(record);
+                if visit(TopicRecord::new(record, partition, offset))?.is_break() {
+                    return Ok(position);
+                }
+                position.advance_past(record.id, partition, offset);
+            }
+        }
+        self.skip_lost(&mut position, ids.end)?;
+        Ok(position)
     }
 
     /// Returns the range of record ids in the log.
@@ -118,8 +189,26 @@ impl Topic {
     /// # Errors
     /// Those of the log.
     pub fn end_of_epoch(&self, partition: u32, epoch: i32) -> Result<u64, Error> {
-        Ok(self.entry_at(self.epochs().end_of(epoch).unwrap_or(self.ids().end))?.offset(partition))
+        let offsets = self.offsets_from(self.epochs().end_of(epoch).unwrap_or(self.ids().end))?;
+        Ok(offsets.get(partition as usize).copied().unwrap_or(0))
     }
+}
+
+fn skipping_lost(
+    mut batches: rtrans::Batches,
+    unreadable: &UnreadableRecords,
+    end: TransId,
+) -> impl Iterator<Item = Result<RecordBatch, rtrans::Error>> {
+    std::iter::from_fn(move || {
+        loop {
+            let first = batches.position()?;
+            let batch = batches.next()?;
+            let last = batches.position().unwrap_or(end).min(end).previous().filter(|last| *last >= first);
+            if batch.is_ok() || !last.is_some_and(|last| unreadable.covers(first..=last)) {
+                return Some(batch);
+            }
+        }
+    })
 }
 
 /// Makes a log read error retryable if a concurrent trim or rollback caused it. Such an error does not mean that the
@@ -152,18 +241,47 @@ impl NamedStream {
     /// Returns the stream as a topic, with every record that was acknowledged before this call.
     ///
     /// # Errors
-    /// Those of the log, and those of the table if the offsets can only be recovered from there.
+    /// Those of [`NamedStream::topic_of_log`], and those of the store if the base has not been read yet.
     pub fn topic(&self) -> Result<Topic, Error> {
+        let topic = self.topic_of_log()?;
+        self.with_base(topic, self.load_base()?)
+    }
+
+    /// Like [`NamedStream::topic`], without the compacted records. That is enough for the offsets of new ones.
+    ///
+    /// # Errors
+    /// Those of the log, and those of the table if the offsets can only be recovered from there.
+    pub fn topic_of_log(&self) -> Result<Topic, Error> {
         self.ensure_ids_final()?;
         self.load_topic(|| self.table_end())
     }
 
-    /// Like [`NamedStream::topic`], but fails instead of contacting the store.
-    pub(crate) fn topic_without_store(&self) -> Result<Topic, Error> {
-        self.load_topic(|| Err(Error::unavailable("the offset index has not been rebuilt yet")))
+    /// `base` must have been taken after `topic`, because the log is trimmed only after a new base is in use.
+    pub(super) fn with_base(&self, mut topic: Topic, base: Option<Arc<Base>>) -> Result<Topic, Error> {
+        match base {
+            Some(base) if base.end() >= topic.ids().start => {
+                topic.base = Some(base).filter(|base| !base.manifest.offsets.is_empty());
+            }
+            // Applications would restore only a part of their state.
+            Some(_) if self.is_compacted() => {
+                let name = self.name();
+                return Err(Error::unavailable(format!(
+                    "the compacted records of {name} have to be rebuilt"
+                )));
+            }
+            _ => {}
+        }
+        Ok(topic)
     }
 
-    /// Like [`NamedStream::topic`], even if the log is being joined with its table. Calls `table_end` if a trimmed log has no
+    /// Like [`NamedStream::topic`], but fails instead of contacting the store.
+    pub(crate) fn topic_without_store(&self) -> Result<Topic, Error> {
+        let topic =
+            self.load_topic(|| Err(Error::unavailable("the offset index has not been rebuilt yet")))?;
+        self.with_base(topic, self.cached_base()?)
+    }
+
+    /// Like [`NamedStream::topic_of_log`], even if the log is being joined with its table. Calls `table_end` if a trimmed log has no
     /// offset index.
     pub(crate) fn load_topic(
         &self,
@@ -190,7 +308,7 @@ impl NamedStream {
     fn topic_with(&self, log: Reader, first_epoch: i32, index: Arc<OffsetIndex>) -> Topic {
         let start_offsets = self.state.metadata().start_offsets.clone();
         let start_offsets = start_offsets.filter(|starts| starts.apply_to(&log, index.ids().end));
-        Topic { log, partitions: self.partitions(), first_epoch, index, start_offsets }
+        Topic { log, partitions: self.partitions(), first_epoch, base: None, index, start_offsets }
     }
 
     /// Returns each partition's next offset after the last record of `log`, which this stream need not have open.
@@ -256,7 +374,8 @@ impl NamedStream {
         if !opened.is_writable() || self.ensure_ids_final().is_err() {
             return None;
         }
-        self.topic_from_cache(&opened.reader)
+        let topic = self.topic_from_cache(&opened.reader)?;
+        self.with_base(topic, self.cached_base().ok()?).ok()
     }
 
     fn topic_from_cache(&self, log: &Reader) -> Option<Topic> {
@@ -285,6 +404,20 @@ impl NamedStream {
         })
     }
 
+    /// Estimates the size of each partition. They share the log and the base, whose bytes are divided by their offsets.
+    ///
+    /// # Errors
+    /// Those of [`NamedStream::topic`].
+    pub fn partition_bytes(&self) -> Result<Vec<u64>, Error> {
+        let topic = self.topic()?;
+        let bytes = self.state.node.dir.log_bytes(&self.state.table)
+            + topic.base.as_ref().map_or(0, |base| base.bytes());
+        let count = |partition| u128::from(topic.offsets(partition).end - topic.offsets(partition).start);
+        let total = (0..topic.partitions).map(count).sum::<u128>().max(1);
+        let share = |partition| u64::try_from(u128::from(bytes) * count(partition) / total).unwrap_or(bytes);
+        Ok((0..topic.partitions).map(share).collect())
+    }
+
     /// Caches the positions at which readers of `topic` stopped, so that their next fetch needs no scan. Does not
     /// block.
     pub fn cache_cursors(&self, topic: &Topic, cursors: Vec<IndexEntry>) {
@@ -305,7 +438,7 @@ impl NamedStream {
         if self.partitions() <= 1 {
             return;
         }
-        let Ok(topic) = self.topic() else { return };
+        let Ok(topic) = self.topic_of_log() else { return };
         let mut stored = locked(&self.state.partitions.index_lock);
         let is_new = topic.first_epoch == self.log().first_epoch() && *stored != Some(topic.ids());
         if is_new
@@ -319,7 +452,7 @@ impl NamedStream {
     /// far are in partition 0.
     pub(crate) fn save_initial_offset_index(&self) -> Result<(), Error> {
         let state = &self.state;
-        let topic = self.topic()?;
+        let topic = self.topic_of_log()?;
         if topic.partitions > 1 {
             Ok(())
         } else {
@@ -362,7 +495,7 @@ impl NamedStream {
                 if let Some(writer) = &writer {
                     writer.sync()?;
                 }
-                Ok::<_, Error>(IndexEntry::clone(&stream.topic()?.index.end))
+                Ok::<_, Error>(IndexEntry::clone(&stream.topic_of_log()?.index.end))
             });
             let assigner = OffsetAssigner::new(end.await?);
             state.insert(AssignerState { opened: Arc::downgrade(&opened), first_epoch, assigner })

@@ -135,7 +135,10 @@ pub(super) fn run_task_step(stream: &Stream, task: u64) {
     stream.run_step(|stream| match task {
         0 => _ = stream.run_sealer_step(&output),
         1 => _ = stream.run_maintenance_step(&output),
-        2 => stream.apply_log_retention(),
+        2 => {
+            stream.apply_log_retention();
+            while stream.run_compaction_step() == crate::output::NextStep::Now {}
+        }
         3 => output.poll_catching_panic(),
         _ => stream.check_log_catching_panic(),
     });

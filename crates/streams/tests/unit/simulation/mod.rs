@@ -3,6 +3,7 @@
 
 mod bucket;
 mod failover;
+mod log_compaction;
 mod machine;
 mod model;
 mod operator;

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use budget::{Budget, MemoryPool};
 use host::sim::SimDisk;
 use sealer::{Scratch, Store};
 
@@ -32,6 +33,8 @@ pub(super) struct Command {
     pub(super) after_failover: IfClaimed,
     /// `None` for a server without a journal.
     pub(super) ack: Option<Ack>,
+    /// The memory pool for tables.
+    pub(super) memory: MemoryPool,
 }
 
 pub(super) fn client_of(bucket: &Arc<Bucket>) -> Arc<BucketClient> {
@@ -53,6 +56,7 @@ impl Command {
             if_claimed,
             after_failover,
             ack: Some(Ack::Bucket),
+            memory: Budget::default().tables,
         }
     }
 
@@ -104,7 +108,8 @@ impl Command {
             config.if_claimed = self.after_failover;
         }
         world.time.advance(Duration::from_millis(1));
-        let streams = Streams::without_tasks(&Scratch::in_memory(64 << 20), &world.time.clock());
+        let streams =
+            Streams::without_tasks(&Scratch::in_memory(64 << 20).within(&self.memory), &world.time.clock());
         let defaults = StreamDefaults { seal_after: SEAL_AFTER, grace: GRACE, ..test_defaults(&[]) };
         streams.open_node_in(config, self.open_dir()?, defaults.clone())?;
         streams.configure(defaults, Arc::new(NoCache));

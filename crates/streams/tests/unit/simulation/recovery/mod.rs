@@ -4,6 +4,7 @@
 //! To narrow a failure down, skip operations by name: `LOGHOLD_WITHOUT=Erase,Restore`.
 
 mod clients;
+mod compaction;
 mod definitions;
 mod model;
 mod readers;
@@ -21,11 +22,16 @@ const NAME: &str = "orders";
 
 /// What stays the same during a run.
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 struct Setup {
     /// `None` for a store without a journal.
     ack: Option<Ack>,
     partitions: u32,
     is_compacted: bool,
+    /// Whether a compacted topic has a base. Otherwise it keeps its whole log, as those of earlier versions do.
+    has_base: bool,
+    /// Whether a plain consumer holds the log.
+    has_consumer: bool,
     /// Whether Kafka clients use schemas, and delete records.
     has_schemas: bool,
 }
@@ -60,6 +66,9 @@ fn simulate(ack: Option<Ack>) {
 fn simulate_seed(seed: u64, ack: Option<Ack>) {
     println!("LOGHOLD_SEED={seed}");
     let partitions = if seed.is_multiple_of(2) { 1 } else { 3 };
-    run::Run::new(seed, Setup { ack, partitions, is_compacted: seed % 3 == 2, has_schemas: seed % 4 < 2 })
-        .run(60);
+    let is_compacted = seed % 3 == 2;
+    let has_base = is_compacted && !seed.is_multiple_of(5);
+    let has_consumer = !has_base || seed % 7 < 2;
+    let setup = Setup { ack, partitions, is_compacted, has_base, has_consumer, has_schemas: seed % 4 < 2 };
+    run::Run::new(seed, setup).run(60);
 }

@@ -52,7 +52,10 @@ impl Model {
         let before = &self.current.view;
         self.assert_kept(&before.table, &view);
         for uid in sent {
-            assert!(view.log.contains_key(uid), "uid {uid} was acknowledged, but is not in the log");
+            assert!(
+                view.log.contains_key(uid) || self.may_be_superseded(*uid, &view),
+                "uid {uid} was acknowledged, but is not in the log"
+            );
         }
         for uid in view.table.keys() {
             assert!(before.table.contains_key(uid) || sent.contains(uid), "uid {uid} has appeared");
@@ -105,7 +108,8 @@ impl Model {
         };
         for rival in rivals.filter(|rival| table.contains_key(rival) && !self.erasable.contains(rival)) {
             let is_harmless = match own.get(rival) {
-                Some(old) => old.id < own[&uid].id || table[rival].id > row.id,
+                // A rival that was acknowledged on both sides may take either place.
+                Some(old) => old.id < own[&uid].id || table[rival].id > row.id || self.resent.contains(rival),
                 // Uids are sent in order.
                 None => (*rival < uid && !self.resent.contains(rival)) || self.resent.contains(&uid),
             };
@@ -168,7 +172,21 @@ impl Model {
         for (uid, record) in records {
             let may_lack =
                 record.id < trimmed_before || self.erasable.contains(uid) || self.deleted.contains(uid);
-            assert!(may_lack || view.log.contains_key(uid), "the log has lost uid {uid}: {record:?}");
+            assert!(
+                may_lack || self.may_be_superseded(*uid, view) || view.log.contains_key(uid),
+                "the log has lost uid {uid}: {record:?}"
+            );
         }
+    }
+
+    /// Returns whether the base has merged a later record with the same key. An erased one may have been later.
+    pub(super) fn may_be_superseded(&self, uid: u64, view: &View) -> bool {
+        let Some(row) = view.table.get(&uid).filter(|row| row.id < view.base_end) else { return false };
+        let mut rivals =
+            self.keys.iter().filter(|(rival, key)| **rival != uid && Some(*key) == row.key.as_ref());
+        rivals.any(|(rival, _)| match view.table.get(rival) {
+            Some(later) => (row.id..view.base_end).contains(&later.id),
+            None => self.erasable.contains(rival),
+        })
     }
 }

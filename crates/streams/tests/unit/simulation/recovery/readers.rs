@@ -20,17 +20,21 @@ pub(super) enum Reader {
     Group,
 }
 
-pub(super) const READERS: [Reader; 2] = [Reader::Consumer, Reader::Group];
-
 impl Run {
+    pub(super) fn readers(&self) -> Vec<Reader> {
+        if self.setup.has_consumer { vec![Reader::Consumer, Reader::Group] } else { vec![Reader::Group] }
+    }
+
     pub(super) fn create_readers(&mut self) {
-        self.change(CreateConsumer(CONSUMER.to_owned(), StartPosition::First)).unwrap();
+        if self.setup.has_consumer {
+            self.change(CreateConsumer(CONSUMER.to_owned(), StartPosition::First)).unwrap();
+        }
         for partition in 0..self.setup.partitions {
             self.commit_group(partition, GroupPosition::Earliest);
         }
         let view = &self.model.current.view;
         self.model.current.before_readers =
-            view.table.keys().copied().filter(|uid| !view.log.contains_key(uid)).collect();
+            view.table.keys().copied().filter(|uid| !view.physical.contains_key(uid)).collect();
     }
 
     pub(super) fn read(&mut self, reader: Reader, records_max: usize) {
@@ -38,7 +42,7 @@ impl Run {
         println!("    the {reader:?} reads the uids {uids:?}");
         for uid in uids {
             self.received.insert((reader, uid));
-            let Record { id, partition, .. } = self.model.current.view.log[&uid];
+            let Record { id, partition, .. } = self.model.current.view.table[&uid];
             if reader == Reader::Group {
                 self.commit_group(
                     partition,
@@ -55,13 +59,16 @@ impl Run {
 
     pub(super) fn assert_nothing_skipped(&self) {
         let current = &self.model.current;
-        for reader in READERS {
+        for reader in self.readers() {
             let ahead = self.ahead_of(reader);
             for uid in current.view.table.keys().filter(|uid| !self.received.contains(&(reader, **uid))) {
-                let may_skip = [&self.model.erasable, &self.model.deleted, &current.before_readers]
-                    .iter()
-                    .any(|it| it.contains(uid));
-                assert!(may_skip || ahead.contains(uid), "the {reader:?} skips uid {uid}");
+                let is_in_base = reader == Reader::Group && current.view.log.contains_key(uid);
+                let may_skip = self.model.erasable.contains(uid)
+                    || self.model.deleted.contains(uid)
+                    || (current.before_readers.contains(uid) && !is_in_base);
+                let is_compacted =
+                    reader == Reader::Group && self.model.may_be_superseded(*uid, &current.view);
+                assert!(may_skip || is_compacted || ahead.contains(uid), "the {reader:?} skips uid {uid}");
             }
         }
         let offsets = self.group_offsets();
@@ -75,10 +82,11 @@ impl Run {
 
     pub(super) fn assert_no_false_lag(&self) {
         // The view lacks the deleted records, which only Kafka clients skip.
-        if !self.model.deleted.is_empty() {
+        // A group's lag also counts superseded records until the log is trimmed.
+        if !self.model.deleted.is_empty() || self.setup.has_base {
             return;
         }
-        for reader in READERS.into_iter().filter(|reader| self.ahead_of(*reader).is_empty()) {
+        for reader in self.readers().into_iter().filter(|reader| self.ahead_of(*reader).is_empty()) {
             assert_eq!(self.status(reader).lag, 0, "the {reader:?} lags, but has nothing to read");
         }
     }
@@ -93,10 +101,11 @@ impl Run {
     fn ahead_of(&self, reader: Reader) -> Vec<u64> {
         let offsets = self.group_offsets();
         let position = self.status(reader).position.map_or(0, TransId::get);
-        let mut records = in_order(&self.model.current.view.log);
+        let view = &self.model.current.view;
+        let mut records = in_order(if reader == Reader::Group { &view.log } else { &view.physical });
         records.retain(|(uid, record)| match reader {
             Reader::Consumer => record.id > position,
-            Reader::Group => self.model.current.view.offsets[uid] >= offsets[&record.partition],
+            Reader::Group => view.offsets[uid] >= offsets[&record.partition],
         });
         records.into_iter().map(|(uid, _)| uid).collect()
     }

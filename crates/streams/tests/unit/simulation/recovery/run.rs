@@ -9,11 +9,11 @@ use sealer::Pin;
 
 use super::clients::Client;
 use super::model::Model;
-use super::readers::{READERS, Reader};
+use super::readers::Reader;
 use super::starts::{Shelved, command};
 use super::view::{View, in_order, list};
 use super::{NAME, Setup};
-use crate::simulation::bucket::Bucket;
+use crate::simulation::bucket::{Bucket, BucketClient};
 use crate::simulation::machine::{Machine, SEAL_AFTER, TASKS, World, run_task_step};
 use crate::{
     AcceptLoss, Change, ConditionKind, Create, DefinitionMap, DeleteRecords, Erase, Error, IfClaimed,
@@ -30,6 +30,7 @@ enum Operation {
     Withhold,
     Seal,
     Maintain,
+    Compact,
     Erase,
     DropOrAuto,
     Evolve,
@@ -45,7 +46,7 @@ enum Operation {
     Restore,
 }
 
-const WEIGHTS: [(Operation, usize); 19] = [
+const WEIGHTS: [(Operation, usize); 20] = [
     (Operation::Append, 10),
     (Operation::Retry, 5),
     (Operation::Read, 4),
@@ -53,6 +54,7 @@ const WEIGHTS: [(Operation, usize); 19] = [
     (Operation::Withhold, 1),
     (Operation::Seal, 4),
     (Operation::Maintain, 3),
+    (Operation::Compact, 6),
     (Operation::Erase, 3),
     (Operation::DropOrAuto, 3),
     (Operation::Evolve, 4),
@@ -72,6 +74,7 @@ pub(super) struct Run {
     pub(super) random: Random,
     pub(super) world: World,
     pub(super) bucket: Arc<Bucket>,
+    pub(super) client: Arc<BucketClient>,
     pub(super) machine: Machine,
     pub(super) model: Model,
     pub(super) clients: Vec<Client>,
@@ -98,6 +101,7 @@ impl Run {
             random: Random::new(seed),
             world,
             bucket,
+            client: server.client,
             machine: server.machine,
             model: Model::default(),
             clients: Vec::new(),
@@ -121,6 +125,7 @@ impl Run {
         for (operation, weight) in WEIGHTS {
             let is_possible = match operation {
                 Operation::Replicate | Operation::Withhold => self.setup.has_journal(),
+                Operation::Compact => self.setup.has_base,
                 Operation::DropOrAuto => !self.setup.is_compacted,
                 Operation::Evolve | Operation::PinOrAuto => self.setup.has_schemas,
                 Operation::DeleteRecords => self.setup.has_schemas && !self.setup.is_compacted,
@@ -143,7 +148,11 @@ impl Run {
     fn create_stream(&mut self) {
         let partitions = Setting::parse("partitions", &self.setup.partitions.to_string()).unwrap();
         let policy = if self.setup.is_compacted { "compact" } else { "delete" };
-        self.change(Create(vec![partitions, Setting::parse("cleanup-policy", policy).unwrap()])).unwrap();
+        let mut settings = vec![partitions, Setting::parse("cleanup-policy", policy).unwrap()];
+        if self.setup.is_compacted && !self.setup.has_base {
+            settings.push(Setting::parse("log-compaction", "off").unwrap());
+        }
+        self.change(Create(settings)).unwrap();
         self.create_readers();
         self.replicate();
         self.maintain();
@@ -158,7 +167,7 @@ impl Run {
             Operation::Append => sent = self.append(),
             Operation::Retry => sent = self.retry(),
             Operation::Read => {
-                for reader in READERS {
+                for reader in self.readers() {
                     let records_max = self.pick(&[0, 2, usize::MAX, usize::MAX]).unwrap();
                     self.read(reader, records_max);
                 }
@@ -167,6 +176,7 @@ impl Run {
             Operation::Withhold => *locked(&self.bucket.is_journal_withheld) = true,
             Operation::Seal => self.seal(),
             Operation::Maintain => self.maintain(),
+            Operation::Compact => self.compact(),
             Operation::Erase => self.erase(),
             Operation::DropOrAuto => self.drop_or_auto(),
             Operation::Evolve => self.evolve(),
@@ -274,11 +284,16 @@ impl Run {
     }
 
     fn finish(mut self) {
-        for reader in READERS {
+        for reader in self.readers() {
             self.read(reader, usize::MAX);
         }
         for operation in [Operation::Replicate, Operation::Seal, Operation::Maintain].repeat(3) {
             self.apply(operation);
+        }
+        if self.setup.has_base {
+            self.merge();
+            self.apply(Operation::Maintain);
+            self.assert_compacted();
         }
         self.replicate();
         assert_eq!(self.machine.streams.health(), [], "the server is not healthy");

@@ -77,7 +77,9 @@ impl Run {
             self.interrupt_start(disk, if_claimed);
         }
         let started = command(self.setup, &self.bucket, disk, if_claimed).start(&self.world);
-        self.machine = started.expect("the server does not start").machine;
+        let server = started.expect("the server does not start");
+        self.machine = server.machine;
+        self.client = server.client;
     }
 
     fn interrupt_start(&mut self, disk: &SimDisk, if_claimed: IfClaimed) {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rtrans::TransId;
+use rtrans::{RecordRef, TransId};
 use sealer::Envelope;
 
 use crate::NamedStream;
@@ -23,7 +23,12 @@ pub(super) struct Record {
 
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct View {
+    /// What Kafka clients get: the base, and the log after it.
     pub(super) log: Records,
+    /// What other consumers get.
+    pub(super) physical: Records,
+    /// The id after the last record that was merged into the base.
+    pub(super) base_end: u64,
     /// The offset under which Kafka clients get each uid of the log.
     pub(super) offsets: BTreeMap<u64, u64>,
     pub(super) table: Records,
@@ -95,17 +100,8 @@ fn read_log(stream: &NamedStream) -> View {
             Ok(None) if topic.log.first_from(id) != id => continue,
             read => read.unwrap().unwrap(),
         };
-        let envelope = Envelope::read(stored.type_no, &stored.bytes);
-        let value = envelope.as_ref().map_or(Some(&stored.bytes[..]), |envelope| envelope.value);
-        let Envelope { key, headers, stamp, .. } = envelope.unwrap_or_default();
-        let uid = first_number(str::from_utf8(value.or_else(|| headers[0].1).unwrap()).unwrap());
-        let record = Record {
-            id: id.get(),
-            partition: stamp.map_or(0, |stamp| stamp.partition),
-            offset: stamp.map(|stamp| stamp.offset(id.get())),
-            key: key.map(|key| String::from_utf8_lossy(key).into_owned()),
-            is_tombstone: value.is_none(),
-        };
+        let (uid, record) =
+            parse(RecordRef { id, type_no: stored.type_no, appended_at: None, bytes: &stored.bytes });
         let offset = record.offset.unwrap_or_else(|| topic.entry_at(id).unwrap().offset(0));
         view.offsets.insert(uid, offset);
         // The model knows which records may be before the start of their partition.
@@ -114,9 +110,45 @@ fn read_log(stream: &NamedStream) -> View {
             continue;
         }
         assert!(range.contains(&offset), "no fetch reaches {record:?}");
-        assert_eq!(view.log.insert(uid, record), None, "uid {uid} is twice in the log: as {id} and before");
+        assert_eq!(
+            view.physical.insert(uid, record),
+            None,
+            "uid {uid} is twice in the log: as {id} and before"
+        );
+    }
+
+    view.log = view.physical.clone();
+    let Some(base) = &topic.base else { return view };
+    view.base_end = base.end().get();
+    view.log.retain(|_, record| record.id >= view.base_end);
+    for (uid, record) in &view.log {
+        assert!(view.offsets[uid] >= base.offsets(record.partition).end, "the base hides {record:?}");
+    }
+    for segment in base.segments() {
+        for kept in base.read(segment).unwrap().iter().filter(|kept| !erased.is_erased(kept.record.id)) {
+            let (uid, record) = parse(kept.record);
+            assert!(topic.offsets(kept.partition).contains(&kept.offset), "no fetch reaches {record:?}");
+            assert!(view.offsets.insert(uid, kept.offset).is_none_or(|in_log| in_log == kept.offset));
+            assert_eq!(view.log.insert(uid, record), None, "uid {uid} is in the base and after it");
+        }
     }
     view
+}
+
+/// Returns a record's uid with the record.
+fn parse(stored: RecordRef<'_>) -> (u64, Record) {
+    let envelope = Envelope::read(stored.type_no, stored.bytes);
+    let value = envelope.as_ref().map_or(Some(stored.bytes), |envelope| envelope.value);
+    let Envelope { key, headers, stamp, .. } = envelope.unwrap_or_default();
+    let uid = first_number(str::from_utf8(value.or_else(|| headers[0].1).unwrap()).unwrap());
+    let record = Record {
+        id: stored.id.get(),
+        partition: stamp.map_or(0, |stamp| stamp.partition),
+        offset: stamp.map(|stamp| stamp.offset(stored.id.get())),
+        key: key.map(|key| String::from_utf8_lossy(key).into_owned()),
+        is_tombstone: value.is_none(),
+    };
+    (uid, record)
 }
 
 /// A record has no number but its uid, so this finds it in any spelling.

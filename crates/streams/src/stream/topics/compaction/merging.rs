@@ -1,0 +1,205 @@
+//! Runs one merge. If the base is lost or damaged, merges rebuild it from the table's rows.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use rtrans::{RecordRef, TransId};
+
+use crate::base::key_map::KeyMap;
+use crate::base::merge::Merge;
+use crate::base::segment::TopicRecord;
+use crate::base::{Base, Manifest, store};
+use crate::error::Error;
+use crate::log::index_entry::IndexEntry;
+use crate::metadata::settings::BASE_FROM;
+use crate::stream::topics::compaction::schedule::DueMerge;
+use crate::stream::topics::topic::{Topic, Visit};
+use crate::stream::{NamedStream, rows};
+
+/// The keys of a merge may take this fraction of the memory pool for tables. More keys need several merges.
+const POOL_DIVISOR: usize = 3;
+
+/// The memory for the segments that are being read and written.
+const BUFFER_BYTES: usize = 8 << 20;
+
+impl NamedStream {
+    /// Returns whether it has published a base.
+    pub(super) fn merge_if_due(&self) -> Result<bool, Error> {
+        let Some(base) = self.load_base()? else { return self.begin_compaction_if_due() };
+        let Some(due) = self.due_merge(&base)? else { return Ok(false) };
+        let generation = self.prepare_merge(due.end)?;
+        let manifest = self.merge(&base, &due)?;
+        if manifest == base.manifest {
+            return Ok(false);
+        }
+
+        let _aligned = self.lock_aligned()?;
+        if self.log().opened()?.generation != generation {
+            return Err(Error::unavailable("the log was replaced during a merge"));
+        }
+        // The key map was full if the merge has ended early.
+        self.request_merge(due.end);
+        self.publish_base(&base, &manifest)?;
+        Ok(true)
+    }
+
+    /// Stores the record at which compaction begins, once the first merge is due.
+    fn begin_compaction_if_due(&self) -> Result<bool, Error> {
+        let empty = Base::new(&self.state.table_store(), 0, Manifest::empty(self.reader()?.first_id()));
+        let Some(due) = self.due_merge(&empty)? else { return Ok(false) };
+        self.prepare_merge(due.end)?;
+        let from = self.reader()?.first_id().to_string();
+        self.state.update_metadata(|metadata, now_ms| metadata.set(BASE_FROM, Some(from), now_ms))?;
+        self.merge_if_due()
+    }
+
+    /// Makes the records before `end` final. Returns the generation of the log, whose ids are those of the table.
+    fn prepare_merge(&self, end: TransId) -> Result<u64, Error> {
+        self.state.node.ownership.ensure_owner()?;
+        let _aligned = self.lock_aligned()?;
+        self.state.publish_metadata()?;
+        let (log, generation) = self.log().writer_and_generation()?;
+        if let Some(last) = end.previous().filter(|last| *last >= log.first_id()) {
+            log.finalize(last)?;
+        }
+        Ok(generation)
+    }
+
+    /// Writes the segments of the next base. Reads the new records twice: for their keys, and to copy the last ones.
+    fn merge(&self, base: &Base, due: &DueMerge) -> Result<Manifest, Error> {
+        let topic = self.topic_of_log()?;
+        let pool = self.0.scratch.memory();
+        let map_bytes =
+            KeyMap::bytes_for(due.end.get() - base.end().get(), pool.capacity_bytes() / POOL_DIVISOR);
+        let _reservation = pool.reserve_blocking(map_bytes + BUFFER_BYTES);
+
+        let mut keys = KeyMap::new(base.end(), map_bytes);
+        let end = self.visit_after(base, &topic, due.end, &mut |next| {
+            // An erased record replaces no value, just as for the readers of the log.
+            let is_added = due.removals.erased.contains(next.record.id.get()) || keys.add(&next);
+            Ok(if is_added { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+        })?;
+
+        let is_first = base.manifest.offsets.is_empty() && base.end() >= topic.ids().start;
+        let first = if is_first { Some(topic.entry_at(base.end())?) } else { None };
+        let start =
+            |partition| first.as_ref().map_or(base.offsets(partition).start, |at| at.offset(partition));
+        let starts = (0..topic.partitions).map(start).collect();
+        let checkpoint = |bytes| self.ensure_merge_may_write(bytes);
+        let mut merge = Merge::new(base, starts, &keys, due.removals.clone(), &checkpoint);
+
+        let mut copy = || {
+            merge.add_old_segments()?;
+            self.visit_after(base, &topic, end.id(), &mut |next| merge.add(next).map(ControlFlow::Continue))?;
+            merge.finish(&end)
+        };
+        copy().inspect_err(|_| merge.discard())
+    }
+
+    /// Visits the records from the end of `base` to `end`, and returns the position at which it has stopped.
+    fn visit_after(
+        &self,
+        base: &Base,
+        topic: &Topic,
+        end: TransId,
+        visit: Visit<'_>,
+    ) -> Result<IndexEntry, Error> {
+        let mut visit = |next: TopicRecord<'_>| {
+            self.ensure_merge_may_write(0)?;
+            visit(next)
+        };
+        let mut position = base.end_entry();
+        if end == base.end() {
+            return Ok(position);
+        }
+        if base.end() >= topic.ids().start {
+            return topic.visit_log(&*self.unreadable_records()?, base.end()..end, &mut visit);
+        }
+
+        let first = base.end().get().max(self.first_complete_row()?).min(end.get());
+        for row in rows::records(&self.state.table_store(), first..end.get()) {
+            let row = row?;
+            let record = RecordRef {
+                id: row.id,
+                type_no: row.type_no,
+                appended_at: row.appended_at,
+                bytes: &row.bytes,
+            };
+            let (partition, offset) = position.partition_and_offset(record);
+            if visit(TopicRecord::new(record, partition, offset))?.is_break() {
+                return Ok(position);
+            }
+            position.advance_past(row.id, partition, offset);
+        }
+        if end < topic.ids().start { Ok(position) } else { topic.entry_at(end) }
+    }
+
+    /// Returns the first record from which on the rows have all that was sent.
+    fn first_complete_row(&self) -> Result<u64, Error> {
+        let Some(schema) = self.sealed_schema()? else { return Ok(0) };
+        Ok(schema.last_incomplete_record().max(schema.last_record_without_sent_value()).saturating_add(1))
+    }
+
+    fn ensure_merge_may_write(&self, bytes: u64) -> Result<(), Error> {
+        if self.state.compaction.is_cancelled.load(Ordering::Relaxed) {
+            return Err(Error::Interrupted);
+        }
+        // A merge frees space, so it may use some of what appends must leave free.
+        if bytes > 0 && self.state.node.store_space().is_some_and(|space| space.usable < bytes) {
+            return Err(Error::unavailable(
+                "the disk of the store lacks the space for a copy of its last values",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Publishes the successor of `old`, and returns the latest base. That may be another server's.
+    pub(super) fn publish_base(&self, old: &Base, manifest: &Manifest) -> Result<Arc<Base>, Error> {
+        self.state.node.ownership.ensure_owner()?;
+        let published = store::publish(&self.state.table_store(), old.number + 1, manifest);
+        // A put that has failed may still have been applied.
+        self.state.compaction.forget_base();
+        published?;
+        self.load_base()?.ok_or(Error::Interrupted)
+    }
+
+    /// Gives up a base that is damaged, so that merges rebuild it. Fails if rows may be missing for that.
+    pub(super) fn repair_base(&self) -> Result<(), Error> {
+        let is_incomplete = |base: &Base| Ok::<_, Error>(base.end() < self.reader()?.first_id());
+        let Some(cached) = self.load_base()? else { return Ok(()) };
+        if !cached.is_suspect() && !is_incomplete(&cached)? {
+            return Ok(());
+        }
+
+        // Its objects may have been replaced or restored.
+        self.state.compaction.forget_base();
+        let (Some(base), Some(from)) = (self.load_base()?, self.settings().base_from) else { return Ok(()) };
+        let checked = if cached.is_suspect() { base.segments() } else { &[] };
+        let damage = match checked.iter().try_for_each(|segment| base.read(segment).map(drop)) {
+            Err(error) if base.is_suspect() => error.to_string(),
+            Err(error) => return Err(error),
+            Ok(()) if is_incomplete(&base)? && self.is_compacted() => {
+                format!("the store lacks the compacted records from {} on", base.end())
+            }
+            Ok(()) => return Ok(()),
+        };
+
+        if self.is_compacted() && !self.settings().maintenance.expire.is_empty() {
+            return Err(Error::unavailable(format!(
+                "{damage}; restore the folder `bases` of its table from a backup, or rebuild it from the rows that have \
+                 not expired with `loghold stream set {} expire=never`",
+                self.name()
+            )));
+        }
+        tracing::warn!(
+            stream = self.name(),
+            damage,
+            "its compacted records are being rebuilt from its table"
+        );
+        if base.is_suspect() {
+            self.publish_base(&base, &Manifest::empty(from))?;
+        }
+        Ok(())
+    }
+}
