@@ -55,6 +55,7 @@ pub use crate::node::standby::{OwnerStatus, Standby, StartRole, Unanswered};
 pub use crate::stream::deletion::unreadable::UnreadableRecords;
 pub use base::Base;
 pub use base::segment::{Segment, SegmentRecords, TopicRecord};
+pub use base::store::check_base;
 pub use catalog::{Catalog, CatalogBucket, Namespace, OpenTable, path_in};
 pub use condition::{Condition, ConditionKind};
 pub use error::{

@@ -58,7 +58,7 @@ pub(crate) fn run(
             Exit::Corrupt,
             format!("the backup can be served, but these streams are corrupt or were skipped: {}", damaged.join("; ")),
         )
-        .hint("remove the cause, and create another backup; `loghold status` says how to repair a corrupt stream"));
+        .hint("remove the cause, and create another backup; `loghold status` and `loghold store check` say how to repair a corrupt stream"));
     }
 
     let take_over = if *without_tables { " --take-over" } else { "" };

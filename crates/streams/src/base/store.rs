@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::base::segment::Segment;
 use crate::base::{Base, Manifest};
+use crate::error::Damage;
 use crate::metadata::name::object_number;
 
 const FOLDER: &str = "bases";
@@ -59,6 +60,27 @@ fn decode(name: &str, bytes: &[u8]) -> Result<Option<Manifest>, Error> {
         }
         _ => Ok(serde_json::from_slice(&bytes).ok().map(|stored: Versioned<Manifest>| stored.base)),
     }
+}
+
+/// Returns the damaged objects of the base in a table's store, if it has one. An owner may be running.
+///
+/// # Errors
+/// Store errors.
+pub fn check_base(store: &Store) -> Result<Vec<Damage>, Error> {
+    let Latest { number, manifest } = latest(store)?;
+    let mut problems = Vec::new();
+    if number > 0 && manifest.is_none() {
+        problems.push(Damage { name: manifest_name(number), what: "it is corrupt".to_owned() });
+    }
+    for segment in manifest.iter().flat_map(|manifest| &manifest.segments) {
+        match read_segment(store, segment) {
+            Err(Error::Damaged { name, what }) => problems.push(Damage { name, what }),
+            read => drop(read?),
+        }
+    }
+    // A merge deletes the segments that it has replaced.
+    let is_replaced = !problems.is_empty() && latest(store)?.number != number;
+    Ok(if is_replaced { Vec::new() } else { problems })
 }
 
 /// Writes a manifest, unless another server has taken its number.

@@ -20,6 +20,8 @@ pub(crate) const CLEANUP_POLICY: &str = "cleanup-policy";
 const BATCH_BYTES: &str = "batch-bytes";
 const UNKNOWN_SCHEMAS: &str = "unknown-schemas";
 pub(crate) const LOG_COMPACTION: &str = "log-compaction";
+/// Its value while a damaged base may be rebuilt although rows are missing. It then returns to `on`.
+pub(crate) const REBUILD: &str = "rebuild";
 const COMPACTION_LAG: &str = "compaction-lag";
 const TOMBSTONE_RETENTION: &str = "tombstone-retention";
 
@@ -231,7 +233,7 @@ pub(crate) fn validate_setting(name: &str, text: &str) -> Result<(), String> {
         EXPIRE | EXPIRE_BY_OPTION => parse_retention(text).map(drop),
         KEEP => parse_log_retention(text).map(drop),
         SEAL_AFTER | COMPACTION_LAG | TOMBSTONE_RETENTION => parse_duration(text).map(drop),
-        LOG_COMPACTION if matches!(text, "on" | "off") => Ok(()),
+        LOG_COMPACTION if matches!(text, "on" | "off" | REBUILD) => Ok(()),
         LOG_COMPACTION => Err("expected on or off".to_owned()),
         BASE_FROM => parse_id(text).map(drop),
         PARTITIONS => parse_partitions(text).map(drop),
@@ -300,7 +302,8 @@ impl EffectiveSettings {
         let (maintenance, retention_source) = table_retention(metadata, defaults);
         let cleanup = cleanup_policy(metadata);
         let base_from = parse_stored(metadata, BASE_FROM, parse_id);
-        let is_turned_on = base_from.is_some() || metadata.setting(LOG_COMPACTION) == Some("on");
+        let is_turned_on =
+            base_from.is_some() || matches!(metadata.setting(LOG_COMPACTION), Some("on" | REBUILD));
         let own_log_retention = if cleanup == CleanupPolicy::Compact {
             parse_log_retention("all").ok()
         } else {

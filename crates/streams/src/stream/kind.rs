@@ -12,6 +12,7 @@ use rtrans::ConsumerStatus;
 
 use crate::condition::Condition;
 use crate::error::Error;
+use crate::log::group_name::is_group_consumer;
 use crate::metadata::settings::{CleanupPolicy, EffectiveSettings};
 use crate::output::{NextStep, Output};
 use crate::stream::Stream;
@@ -204,8 +205,14 @@ impl Stream {
     /// Makes each lag count only the records that its consumer can still read. After an error it stays an upper bound.
     pub(super) fn correct_lag(&self, consumers: &mut [ConsumerStatus]) {
         if let Some(named) = self.as_named() {
-            for status in consumers.iter_mut().filter(|status| status.lag > 0) {
-                status.lag = status.lag.min(named.count_unread(status).unwrap_or(u64::MAX));
+            let has_base = named.settings().base_from.is_some();
+            for status in consumers {
+                if has_base && is_group_consumer(&status.name) {
+                    // The log knows nothing of the records in the base.
+                    status.lag = named.count_unread_of_group(&status.name).unwrap_or(status.lag);
+                } else if status.lag > 0 {
+                    status.lag = status.lag.min(named.count_unread(status).unwrap_or(u64::MAX));
+                }
             }
         }
     }

@@ -6,7 +6,8 @@ use sealer::{Expiry, Upkeep};
 use crate::error::Error;
 use crate::metadata::StreamMetadata;
 use crate::metadata::settings::{
-    CLEANUP_POLICY, CleanupPolicy, EXPIRE, EffectiveSettings, KEEP, LOG_COMPACTION, PARTITIONS, Setting,
+    CLEANUP_POLICY, CleanupPolicy, EXPIRE, EffectiveSettings, KEEP, LOG_COMPACTION, PARTITIONS, REBUILD,
+    Setting,
 };
 use crate::stream::NamedStream;
 
@@ -46,7 +47,8 @@ impl NamedStream {
                 self.partitions()
             )));
         }
-        let is_turned_off = |setting: &Setting| setting.name == LOG_COMPACTION && setting.value() != "on";
+        let is_turned_off =
+            |setting: &Setting| setting.name == LOG_COMPACTION && !matches!(setting.value(), "on" | REBUILD);
         if self.settings().base_from.is_some() && settings.iter().any(is_turned_off) {
             return Err(Error::Invalid(format!(
                 "the log of {} has been compacted already: to keep further records, set compaction-lag, or \

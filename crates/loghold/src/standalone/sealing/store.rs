@@ -97,12 +97,16 @@ fn check(url: &str, endpoints: &[String], depth: Depth, settings: &Settings) -> 
     let mut found = audit_store(&store)?;
     let mut journal_damage = Vec::new();
     let mut definitions_damage = Vec::new();
+    let mut base_damage = streams::check_base(&store)?;
     // A URL without manifests may be a server's `--store` root, with one folder per table. Check each of those tables.
     if found.manifests == 0 {
         journal_damage = streams::check_journals(&store, depth)?;
         definitions_damage = streams::check_definitions(&store)?;
         for folder in streams::folders_of_tables(&store)? {
             let table = audit_store(&store.below(&folder))?;
+            for Damage { name, what } in streams::check_base(&store.below(&folder))? {
+                base_damage.push(Damage { name: format!("{folder}/{name}"), what });
+            }
             found.manifests += table.manifests;
             found.chunks += table.chunks;
             found.files += table.files;
@@ -116,6 +120,7 @@ fn check(url: &str, endpoints: &[String], depth: Depth, settings: &Settings) -> 
     drop(meter);
 
     let hint = match (&journal_damage[..], &definitions_damage[..]) {
+        ([], []) if found.problems.is_empty() => BASE_HINT,
         ([], []) => DAMAGE_HINT,
         ([], _) => DEFINITIONS_HINT,
         _ => JOURNAL_HINT,
@@ -123,6 +128,7 @@ fn check(url: &str, endpoints: &[String], depth: Depth, settings: &Settings) -> 
     let of_servers = journal_damage
         .into_iter()
         .chain(definitions_damage)
+        .chain(base_damage)
         .map(|Damage { name, what }| ProblemReport { name, what });
     let in_tables =
         found.problems.into_iter().map(|problem| ProblemReport { name: problem.name, what: problem.what });
@@ -173,6 +179,9 @@ const JOURNAL_HINT: &str = "restore these objects from a backup of the store, if
 const DEFINITIONS_HINT: &str = "a running owner, or a server started on the last owner's directory, writes the \
                                 schemas and views again within a minute. Otherwise restore the object from a \
                                 backup of the store, or register and create again what is missing";
+
+const BASE_HINT: &str = "these are the compacted records of a topic: restore them from a backup of the store. \
+                         Otherwise read the topic once: the server rebuilds them, or `loghold status` says why not";
 
 const DAMAGE_HINT: &str = "restore missing and corrupt objects from a backup of the store. Otherwise \
                            accept the loss with `loghold stream accept-loss NAME` for a stream, or with \

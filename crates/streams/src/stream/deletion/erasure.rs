@@ -163,7 +163,16 @@ impl NamedStream {
         if self.is_compacted() {
             return Ok(None);
         }
-        Ok(Some(end.get().saturating_sub(log.first_id().get() + records.len() as u64)))
+
+        // A base that the log no longer continues is deleted.
+        let mut in_base = 0;
+        if let Some(base) = self.load_base()?.filter(|base| base.end() < end) {
+            for segment in base.segments() {
+                in_base +=
+                    base.read(segment)?.iter().filter(|kept| kept.record.id < log.first_id()).count() as u64;
+            }
+        }
+        Ok(Some(in_base + end.get().saturating_sub(log.first_id().get() + records.len() as u64)))
     }
 
     /// Returns the progress of the stream's erasures.

@@ -16,7 +16,7 @@ use super::server::{Command, SimServer, client_of};
 use crate::{
     Append, BodyFormat, Change, ClientKey, ConditionKind, Confirmation, Create, CreateConsumer,
     DeleteRecords, Erase, Error, IfClaimed, NamedStream, RemoveConsumer, Setting, StartPosition, TopicRecord,
-    Trim, UpdateSettings,
+    Trim, UpdateSettings, check_base,
 };
 
 const NAME: &str = "state";
@@ -104,6 +104,21 @@ impl Test {
     /// Sends enough updates of the keys 0 and 1 for a merge.
     fn churn(&self) {
         self.send((0..DUE).map(|number| number % 2), Some(PADDING));
+    }
+
+    /// Corrupts the objects of the base whose names have this ending, and lets a reader notice it.
+    fn damage(&self, ending: &str) {
+        for (name, bytes) in locked(&self.bucket.objects).iter_mut() {
+            if name.contains("/bases/") && name.ends_with(ending) {
+                *bytes = bytes.slice(1..);
+            }
+        }
+        self.stream().state.compaction.forget_base();
+        assert_eq!(check_base(&self.stream().state.table_store()).unwrap().len(), 1);
+        let base = self.stream().topic().map(|topic| topic.base.unwrap());
+        assert!(
+            base.and_then(|base| base.segments().iter().try_for_each(|it| base.read(it).map(drop))).is_err()
+        );
     }
 
     fn wait(&self, time: Duration) {
@@ -328,30 +343,87 @@ fn an_erasure_ends_only_when_no_base_has_the_record() {
 }
 
 #[test]
-fn a_lost_or_corrupt_base_is_rebuilt_from_the_table_unless_rows_expire() {
+fn a_lost_or_corrupt_base_is_rebuilt_from_a_table_with_all_rows() {
     for damaged in [".zst", ".json"] {
         let test = Test::new("cleanup-policy=compact partitions=2 expire=30d");
         test.send([7], Some(1));
         test.churn();
         test.wait(LAG);
         let expected = test.read();
-        for (name, bytes) in locked(&test.bucket.objects).iter_mut() {
-            if name.contains("/bases/") && name.ends_with(damaged) {
-                *bytes = bytes.slice(1..);
-            }
-        }
-        test.stream().state.compaction.forget_base();
-        let base = test.stream().topic().map(|topic| topic.base.unwrap());
-        assert!(base.and_then(|base| base.read(&base.segments()[0])).is_err());
+        test.damage(damaged);
+        test.wait(LAG);
+        test.wait(LAG);
+        assert_eq!((test.read(), test.conditions()), (expected, vec![]), "{damaged}");
+    }
+}
 
+#[test]
+fn a_rebuild_without_erased_rows_must_be_confirmed_and_keeps_the_offsets() {
+    for damaged in [".zst", ".json"] {
+        let test = Test::new("cleanup-policy=compact partitions=2");
+        test.send([5, 6, 7], Some(1));
+        test.change(Append::new(br#"{"n":1}"#.to_vec())).unwrap();
+        test.churn();
+        test.change(Erase(vec![1, 2, 3], None)).unwrap();
+        test.wait(LAG);
+        test.wait(LAG);
+        let offsets = || {
+            let base = test.stream().topic().unwrap().base.unwrap();
+            let records = base.read(&base.segments()[0]).unwrap();
+            records.iter().map(|kept| (kept.partition, kept.offset)).collect::<Vec<_>>()
+        };
+        assert_eq!(offsets(), [(0, 0), (1, DUE + 1), (1, DUE + 2)]);
+
+        test.damage(damaged);
         test.wait(LAG);
         test.wait(LAG);
         assert_eq!(test.conditions(), [ConditionKind::MaintenanceFailing], "{damaged}");
-        assert_eq!(test.segments().len(), 1);
-        test.set("expire=never").unwrap();
+        test.set("log-compaction=rebuild").unwrap();
         test.wait(LAG);
-        assert_eq!((test.read(), test.conditions()), (expected, vec![]));
+        test.wait(LAG);
+        assert_eq!((offsets(), test.conditions()), (vec![(0, 0), (1, DUE + 1), (1, DUE + 2)], vec![]));
+        assert_eq!(test.stream().state.metadata().setting("log-compaction"), Some("on"));
     }
+}
+
+#[test]
+fn a_rebuild_keeps_the_intact_segments_whose_rows_have_expired() {
+    let test = Test::new("cleanup-policy=compact expire=1h");
+    test.send(0..3 * DUE, Some(PADDING));
+    test.wait(LAG);
+    for _ in 0..4 {
+        test.wait(Duration::from_mins(40));
+    }
+    test.send([3 * DUE], Some(1));
+    test.wait(Duration::from_mins(40));
+    assert_eq!(test.stream().output.snapshot().unwrap().rows("records"), 1);
+    test.set("expire=never").unwrap();
+    let base = test.stream().load_base().unwrap().unwrap();
+    let lost = base.segments()[1].offsets(0);
+    test.damage("-1.zst");
+
+    test.wait(LAG);
+    assert_eq!(test.conditions(), [ConditionKind::MaintenanceFailing]);
+    test.set("log-compaction=rebuild").unwrap();
+    test.wait(LAG);
+    let expected = (0..=3 * DUE).filter(|key| !lost.contains(key)).map(|key| (key, key));
+    assert_eq!(test.read(), expected.collect::<Vec<_>>());
+}
+
+#[test]
+fn a_size_limit_that_a_group_blocks_causes_no_further_merges() {
+    let test = Test::new("cleanup-policy=compact,delete keep=100kB");
+    test.send(0..DUE, Some(PADDING));
+    test.world.commit(&test.server.machine, NAME, "group", 0).unwrap();
+    test.wait(LAG);
+    let number = || test.stream().load_base().unwrap().unwrap().number;
+    let before = number();
+    test.send([DUE], Some(1));
+    test.wait(LAG);
+    assert_eq!(number(), before);
+    let mut consumers = test.stream().state(9).unwrap().consumers;
+    consumers.retain(|consumer| consumer.status.name.contains("group"));
+    assert_eq!(consumers[0].status.lag, DUE + 1);
 }
 
 #[test]

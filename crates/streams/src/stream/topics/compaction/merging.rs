@@ -1,10 +1,12 @@
-//! Runs one merge. If the base is lost or damaged, merges rebuild it from the table's rows.
+//! Runs one merge.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use rtrans::{RecordRef, TransId};
+use chunk_store::Created;
+use host::locked;
+use rtrans::TransId;
 
 use crate::base::key_map::KeyMap;
 use crate::base::merge::Merge;
@@ -13,9 +15,9 @@ use crate::base::{Base, Manifest, store};
 use crate::error::Error;
 use crate::log::index_entry::IndexEntry;
 use crate::metadata::settings::BASE_FROM;
+use crate::stream::NamedStream;
 use crate::stream::topics::compaction::schedule::DueMerge;
 use crate::stream::topics::topic::{Topic, Visit};
-use crate::stream::{NamedStream, rows};
 
 /// The keys of a merge may take this fraction of the memory pool for tables. More keys need several merges.
 const POOL_DIVISOR: usize = 3;
@@ -109,36 +111,14 @@ impl NamedStream {
             self.ensure_merge_may_write(0)?;
             visit(next)
         };
-        let mut position = base.end_entry();
         if end == base.end() {
-            return Ok(position);
+            return Ok(base.end_entry());
         }
         if base.end() >= topic.ids().start {
             return topic.visit_log(&*self.unreadable_records()?, base.end()..end, &mut visit);
         }
 
-        let first = base.end().get().max(self.first_complete_row()?).min(end.get());
-        for row in rows::records(&self.state.table_store(), first..end.get()) {
-            let row = row?;
-            let record = RecordRef {
-                id: row.id,
-                type_no: row.type_no,
-                appended_at: row.appended_at,
-                bytes: &row.bytes,
-            };
-            let (partition, offset) = position.partition_and_offset(record);
-            if visit(TopicRecord::new(record, partition, offset))?.is_break() {
-                return Ok(position);
-            }
-            position.advance_past(row.id, partition, offset);
-        }
-        if end < topic.ids().start { Ok(position) } else { topic.entry_at(end) }
-    }
-
-    /// Returns the first record from which on the rows have all that was sent.
-    fn first_complete_row(&self) -> Result<u64, Error> {
-        let Some(schema) = self.sealed_schema()? else { return Ok(0) };
-        Ok(schema.last_incomplete_record().max(schema.last_record_without_sent_value()).saturating_add(1))
+        self.visit_rows(base, topic, end, &mut visit)
     }
 
     fn ensure_merge_may_write(&self, bytes: u64) -> Result<(), Error> {
@@ -157,49 +137,18 @@ impl NamedStream {
     /// Publishes the successor of `old`, and returns the latest base. That may be another server's.
     pub(super) fn publish_base(&self, old: &Base, manifest: &Manifest) -> Result<Arc<Base>, Error> {
         self.state.node.ownership.ensure_owner()?;
-        let published = store::publish(&self.state.table_store(), old.number + 1, manifest);
-        // A put that has failed may still have been applied.
-        self.state.compaction.forget_base();
-        published?;
-        self.load_base()?.ok_or(Error::Interrupted)
-    }
-
-    /// Gives up a base that is damaged, so that merges rebuild it. Fails if rows may be missing for that.
-    pub(super) fn repair_base(&self) -> Result<(), Error> {
-        let is_incomplete = |base: &Base| Ok::<_, Error>(base.end() < self.reader()?.first_id());
-        let Some(cached) = self.load_base()? else { return Ok(()) };
-        if !cached.is_suspect() && !is_incomplete(&cached)? {
-            return Ok(());
-        }
-
-        // Its objects may have been replaced or restored.
-        self.state.compaction.forget_base();
-        let (Some(base), Some(from)) = (self.load_base()?, self.settings().base_from) else { return Ok(()) };
-        let checked = if cached.is_suspect() { base.segments() } else { &[] };
-        let damage = match checked.iter().try_for_each(|segment| base.read(segment).map(drop)) {
-            Err(error) if base.is_suspect() => error.to_string(),
-            Err(error) => return Err(error),
-            Ok(()) if is_incomplete(&base)? && self.is_compacted() => {
-                format!("the store lacks the compacted records from {} on", base.end())
+        let table_store = self.state.table_store();
+        // If a put that has failed was applied, `old` stays readable, and the next attempt finds the number taken.
+        match store::publish(&table_store, old.number + 1, manifest)? {
+            Created::Now => {
+                let base = Base::new(&table_store, old.number + 1, manifest.clone());
+                let mut cached = locked(&self.state.compaction.base);
+                if cached.as_ref().is_some_and(|cached| cached.number < base.number) {
+                    *cached = Some(Arc::new(base));
+                }
             }
-            Ok(()) => return Ok(()),
-        };
-
-        if self.is_compacted() && !self.settings().maintenance.expire.is_empty() {
-            return Err(Error::unavailable(format!(
-                "{damage}; restore the folder `bases` of its table from a backup, or rebuild it from the rows that have \
-                 not expired with `loghold stream set {} expire=never`",
-                self.name()
-            )));
+            Created::Before => self.state.compaction.forget_base(),
         }
-        tracing::warn!(
-            stream = self.name(),
-            damage,
-            "its compacted records are being rebuilt from its table"
-        );
-        if base.is_suspect() {
-            self.publish_base(&base, &Manifest::empty(from))?;
-        }
-        Ok(())
+        self.load_base()?.ok_or(Error::Interrupted)
     }
 }

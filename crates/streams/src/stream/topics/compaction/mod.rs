@@ -11,9 +11,11 @@
 //! |---|---|
 //! | this one | the current base, and the background step |
 //! | [`schedule`] | when a merge is due, and what it removes |
-//! | [`merging`] | one merge, and the repair of a damaged base |
+//! | [`merging`] | one merge |
+//! | [`rebuild`] | the repair of a lost or damaged base |
 
 mod merging;
+mod rebuild;
 mod schedule;
 
 use std::sync::atomic::{AtomicBool, Ordering};

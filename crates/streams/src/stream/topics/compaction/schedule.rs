@@ -24,6 +24,9 @@ const DIRTY_BYTES_MIN: u64 = 1 << 20;
 /// As in Kafka, a consumer that keeps up gets every record. So none is merged at a lower age.
 const LAG_MIN: Duration = Duration::from_secs(10);
 
+/// Under a shorter age limit, each record would be overdue as soon as it may be merged, and get a merge of its own.
+const OVERDUE_MIN: Duration = Duration::from_secs(15);
+
 /// Up to this age, a record is not merged while a connection has yet to fetch it.
 const READERS_LAG_MAX: Duration = Duration::from_mins(5);
 
@@ -66,12 +69,15 @@ impl NamedStream {
             end = first_in_log;
         } else if self.settings().is_log_compacted {
             let mergeable = self.first_unmergeable(age_max)?.max(end);
-            let bytes_due =
-                base.bytes().max(DIRTY_BYTES_MIN).min(overdue_bytes.saturating_sub(base.bytes())).max(1);
+            // A base stays above the size limit only while a group holds it, and then no merge helps.
+            let room = overdue_bytes.checked_sub(base.bytes()).filter(|_| Some(base.bytes()) <= bytes_max);
+            let bytes_due = base.bytes().max(DIRTY_BYTES_MIN).min(room.unwrap_or(u64::MAX)).max(1);
+            let due_before_ms =
+                overdue_before_ms.min(removals.now_ms.saturating_sub(milliseconds(OVERDUE_MIN)));
             let dirty = self.count_dirty(end, mergeable, bytes_due)?;
             let wanted = locked(&self.state.compaction.progress).wanted_end;
             if dirty.bytes >= bytes_due
-                || dirty.first_ms.is_some_and(|first_ms| first_ms < overdue_before_ms)
+                || dirty.first_ms.is_some_and(|first_ms| first_ms < due_before_ms)
                 || wanted.is_some_and(|wanted| end < wanted && wanted <= mergeable)
             {
                 end = mergeable;
