@@ -48,10 +48,11 @@ def test_a_standby_takes_over_within_three_seconds_and_the_owner_serves_no_outda
 
     if end == signal.SIGSTOP:
         with contextlib.closing(socket.create_connection(("127.0.0.1", 9700))) as connection:
-            connection.sendall(b"POST /v1/query HTTP/1.0\r\nContent-Length: 25\r\n\r\nSELECT max(n) AS n FROM a")
+            connection.sendall(b"POST /v1/query HTTP/1.0\r\nHost: 127.0.0.1\r\nContent-Length: 25\r\n\r\nSELECT max(n) AS n FROM a")
             owner.process.send_signal(signal.SIGCONT)
             with contextlib.suppress(ConnectionError):
-                assert b'{"n":1}' not in connection.makefile("rb").read()
+                response = connection.makefile("rb").read()
+                assert b'{"n":1}' not in response and b" 403 " not in response
     assert values(standby) == [1, 2]
 
 

@@ -168,7 +168,7 @@ impl FailoverMonitor {
     }
 
     async fn spare_bytes(&self) -> Option<u64> {
-        self.with_standby(|standby| Ok(standby.spare_bytes())).await.ok().flatten()
+        self.with_standby(|standby| Ok(standby.spare_bytes())).await.ok()
     }
 
     async fn with_standby<T: Send + 'static>(

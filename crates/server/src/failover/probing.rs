@@ -69,7 +69,7 @@ pub(super) struct Probes {
     pub(super) reachability: watch::Sender<Reachability>,
     /// Set while the owner does not respond.
     pub(super) unanswered_since: watch::Sender<Option<LastResponse>>,
-    /// The disk space of this standby, if it can take over.
+    /// The disk space that this standby offers for a takeover.
     pub(super) spare_bytes: watch::Receiver<Option<u64>>,
     /// Whether the owner's writes have been seen in this standby's bucket.
     pub(super) has_seen_writes: watch::Receiver<bool>,

@@ -91,6 +91,9 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a query waits for the fencing check after this server has stalled.
 const FENCING_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The same, if a standby may have taken over, and the bucket has not failed so far.
+const SLOW_FENCING_CHECK_TIMEOUT: Duration = Duration::from_secs(8);
+
 /// How long a shutdown waits for its audit. A slow listing must not prevent the handover.
 const AUDIT_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -393,8 +396,8 @@ impl Journal {
         }
     }
 
-    /// Fencing for reads with `--ack bucket`: fails if another server has taken over while this one was stalled. An
-    /// unreachable bucket delays a query by at most [`FENCING_CHECK_TIMEOUT`].
+    /// Fencing for reads with `--ack bucket`: fails if another server has taken over while this one was stalled. A
+    /// bucket that is known to be unreachable delays a query by at most [`FENCING_CHECK_TIMEOUT`].
     pub(crate) async fn ensure_current(&self) -> Result<(), Error> {
         let progress = &self.shared.progress;
         let now = self.shared.clock.monotonic();
@@ -403,18 +406,20 @@ impl Journal {
         }
         // A round within the failover timeout makes a new fencing check unnecessary: each round checks for a later claim,
         // and a standby waits that long before it takes over.
-        let is_timeout_short = locked(&self.shared.standbys).was_one_missed(now);
+        let (is_timeout_short, has_standby) = {
+            let standbys = locked(&self.shared.standbys);
+            (standbys.was_one_missed(now), standbys.has_had_one())
+        };
+        let age_max = if is_timeout_short { SHORT_FAILOVER_TIMEOUT } else { FAILOVER_TIMEOUT };
         let recent_round = |state: &RoundState| {
-            let is_recent = if is_timeout_short {
-                now.saturating_sub(state.last_round.start) < SHORT_FAILOVER_TIMEOUT
-            } else {
-                now.saturating_sub(state.last_round.end) < FAILOVER_TIMEOUT
-            };
-            is_recent.then_some(())
+            let is_recent = now.saturating_sub(state.last_round_start) < age_max;
+            (is_recent || state.stop_reason.is_some()).then_some(())
         };
         if self.is_started() && progress.read(recent_round).is_none() {
+            let may_be_slow = has_standby && progress.read(|state| state.round_error.is_none());
             progress.request_round();
-            self.wait_until(FENCING_CHECK_TIMEOUT, recent_round).await;
+            let time_limit = if may_be_slow { SLOW_FENCING_CHECK_TIMEOUT } else { FENCING_CHECK_TIMEOUT };
+            self.wait_until(time_limit, recent_round).await;
         }
         self.shared.ownership.ensure_not_fenced()
     }

@@ -4,7 +4,6 @@
 //! the fencing check afterwards has found no later claim.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
@@ -68,8 +67,9 @@ pub(super) struct RoundState {
     pub(super) uncommitted_since: Option<Duration>,
     /// When the last round started.
     started_at: Duration,
-    /// When the last round that had work started and ended, whether it committed or failed.
-    pub(super) last_round: Range<Duration>,
+    /// When the last round started that had work and has ended, whether it committed or failed. Its end proves nothing,
+    /// because this process may have stalled in between.
+    pub(super) last_round_start: Duration,
     /// The error of the last round, if it failed.
     pub(super) round_error: Option<Error>,
     /// The error of the last checkpoint, if it failed.
@@ -188,9 +188,8 @@ impl RoundProgress {
 
     /// Ends a round that has committed or failed. A fencing error stops replication for good.
     pub(super) fn end_round(&self, round: u64, outcome: Result<SkippedTables, Error>) {
-        let now = self.clock.monotonic();
         self.update(|state| {
-            state.last_round = state.started_at..now;
+            state.last_round_start = state.started_at;
             state.round_error = outcome.as_ref().err().cloned();
             match outcome {
                 Ok(skipped) => {

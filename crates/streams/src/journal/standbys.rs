@@ -38,6 +38,10 @@ impl Standbys {
         self.probes.insert(id, Probe { at: now, spare_bytes });
     }
 
+    pub(super) fn has_had_one(&self) -> bool {
+        !self.probes.is_empty()
+    }
+
     pub(super) fn is_one_missed(&self, now: Duration) -> bool {
         self.probes
             .values()

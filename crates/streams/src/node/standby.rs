@@ -170,11 +170,14 @@ impl Standby {
         self.unanswered = unanswered;
     }
 
-    /// Returns the disk space that this server has for appends, or `None` if it cannot replace an owner with `--ack bucket`.
-    pub fn spare_bytes(&self) -> Option<u64> {
-        self.config.journal.filter(|settings| settings.ack == Ack::Bucket)?;
+    /// Returns the disk space for the logs of a takeover. A standby with `--ack disk` offers none: it would claim the
+    /// handover of an owner with a full disk, and weaken its guarantee.
+    pub fn spare_bytes(&self) -> u64 {
+        if self.config.journal.is_none_or(|settings| settings.ack != Ack::Bucket) {
+            return 0;
+        }
         let space = self.dir.space().map(|space| store_space(space, 0));
-        Some(space.filter(|space| !space.is_low).map_or(0, |space| space.spare))
+        space.filter(|space| !space.is_low).map_or(0, |space| space.spare)
     }
 
     /// Returns whether the owner keeps a journal and publishes its endpoints. Older versions of Loghold do neither.
