@@ -137,7 +137,7 @@ pub(crate) async fn by_condition(
     let records = select(client, name, condition, "true").await?;
     ensure_no_misfit_selected(client, name, condition, &columns).await?;
     warn_of_converted_containers(client, name, condition, &columns).await?;
-    warn_of_undecoded_records(client, name, condition).await?;
+    warn_of_undecoded_records(client, name, condition, &columns).await?;
     if let Some(partial) = erase_ambiguity::with_partial_matches(condition)
         && select(client, name, &partial, "true").await? != records
     {
@@ -235,29 +235,57 @@ async fn warn_of_converted_containers(
     Ok(())
 }
 
-/// Names the records whose values are in `_raw`, because they could not be decoded. Their columns are NULL, so the condition
-/// has not examined them, unless it mentions `_raw`.
-async fn warn_of_undecoded_records(client: &ApiClient, name: &str, condition: &str) -> CommandResult<()> {
-    if erase_ambiguity::mentions(condition, "_raw") {
-        return Ok(());
+/// Names the records that the condition has not examined, because their value or key could not be decoded.
+async fn warn_of_undecoded_records(
+    client: &ApiClient,
+    name: &str,
+    condition: &str,
+    columns: &[Column],
+) -> CommandResult<()> {
+    let has_column = |wanted: &str| columns.iter().any(|column| column.name == wanted);
+    let mentions = |column| erase_ambiguity::mentions(condition, column);
+    if !mentions("_raw") {
+        let filter = if has_column("_text") {
+            "_raw IS NOT NULL AND _text IS DISTINCT FROM decode_lossy(_raw)"
+        } else {
+            "_raw IS NOT NULL"
+        };
+        if let Some((count, ids)) = first_records(client, name, filter).await? {
+            print_message(&format!(
+                "warning: the condition could not examine {count} whose value was not decoded in full (_record {ids}): to \
+                 search those too, add OR decode_lossy(_raw) LIKE '%VALUE%'"
+            ));
+        }
     }
-    let sql = format!(
-        "SELECT _record, (SELECT count(_raw) FROM \"{name}\") FROM \"{name}\" WHERE _raw IS NOT NULL ORDER BY _record LIMIT {NAMED_RECORDS_MAX}"
-    );
+
+    if mentions("_key_json")
+        && let Some((count, ids)) =
+            first_records(client, name, "_key IS NOT NULL AND _key_json IS NULL").await?
+    {
+        print_message(&format!(
+            "warning: _key_json is NULL in {count} whose key was not decoded (_record {ids}): look at their _key"
+        ));
+    }
+    Ok(())
+}
+
+/// Returns the number of the records that match `filter` and the first of their ids, both as text. `None` if there is none.
+async fn first_records(
+    client: &ApiClient,
+    name: &str,
+    filter: &str,
+) -> CommandResult<Option<(String, String)>> {
+    let rows = format!("FROM \"{name}\" WHERE {filter}");
+    let sql =
+        format!("SELECT _record, (SELECT count(*) {rows}) {rows} ORDER BY _record LIMIT {NAMED_RECORDS_MAX}");
     let (_, rows) = query_rows(client, &sql).await.map_err(condition_error)?;
     let Some(count) = rows.first().and_then(|row| row.last()?.as_ref()?.parse::<u64>().ok()) else {
-        return Ok(());
+        return Ok(None);
     };
 
     let ids: Vec<&str> = rows.iter().filter_map(|row| row.first()?.as_deref()).collect();
     let more = if count > NAMED_RECORDS_MAX { ", …" } else { "" };
-    print_message(&format!(
-        "warning: the condition could not examine {} whose value was not decoded in full (_record {}{more}): to search \
-         those too, add OR decode_lossy(_raw) LIKE '%VALUE%'",
-        counted(count, "record"),
-        ids.join(", ")
-    ));
-    Ok(())
+    Ok(Some((counted(count, "record"), format!("{}{more}", ids.join(", ")))))
 }
 
 /// Returns the sorted ids on stdin.

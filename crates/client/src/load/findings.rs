@@ -134,8 +134,8 @@ pub(super) fn refusal(input: &Input, step: &Step, options: &LoadOptions) -> Opti
         format!("{dashes}{} {}", shell_word(&options.stream), shell_word(&input.path.to_string_lossy()));
     let hint = if *doubt == Doubt::ProgressLost {
         format!(
-            "with the same other options, run `loghold append --resume --as-known {arguments}` for each file that the \
-             table has; after `loghold stream set {dashes}{} load-progress=default`, --resume sends all others",
+            "with the same other options, run `loghold append --resume --as-known {arguments}` to skip {skipped}, but only \
+             if the table has all that it skips; after `loghold stream set {dashes}{} load-progress=default`, --resume sends all others",
             shell_word(&options.stream)
         )
     } else {

@@ -205,7 +205,7 @@ impl<'a> Planner<'a> {
 
         let has_all = has_same_records && !is_cut && entry.progress.records >= survey.records;
         Ok(if self.has_lost_progress() && !has_all {
-            self.step_in_doubt(file, &survey, Doubt::ProgressLost, None)
+            self.step_in_doubt(file, &survey, Doubt::ProgressLost, Some(id))
         } else if !has_same_records {
             self.step_in_doubt(file, &survey, Doubt::ReadDifferently, Some(id))
         } else if entry.progress.is_doubtful && self.options.resumes() {

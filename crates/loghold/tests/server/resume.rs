@@ -382,9 +382,12 @@ fn a_log_that_is_older_than_its_table_keeps_its_files_and_refuses_to_resume_othe
     }
 
     server.run("append --resume --as-known s b.jsonl");
+    server.write("b.jsonl", lines(2..3) + &lines(7..8));
+    assert_contains(server.fail(4, "append s b.jsonl --resume"), "to skip its first 1 record");
+    server.run("append --resume --as-known s b.jsonl");
     server.run("stream set s load-progress=default");
-    assert_eq!(resume(&server, "a.jsonl b.jsonl c.jsonl"), [1, 3]);
-    assert_eq!(server.column("s", "n"), json!([0, 1, 2, 3]));
+    assert_eq!(resume(&server, "a.jsonl b.jsonl c.jsonl"), [1, 4]);
+    assert_eq!(server.column("s", "n"), json!([0, 1, 2, 7, 3]));
 }
 
 #[test]

@@ -82,6 +82,40 @@ fn a_declared_type_returns_after_a_pin_or_a_drop_is_undone() {
 }
 
 #[test]
+fn a_schema_that_a_pin_has_hidden_keeps_the_values_of_the_others() {
+    let nested = json!({ "type": "record", "name": "V", "fields": [{ "name": "a", "type": "long" }] });
+    for order in [[0, 1], [1, 0]] {
+        let server = start_with_topic(SEAL_AT_ONCE);
+        let kinds = [json!("long"), nested.clone()];
+        let send = |at: usize| {
+            let id = server.register(&format!("s{at}"), &record(&[("v", kinds[at].clone())]));
+            server.produce_value(&framed(id, &[2]));
+        };
+        send(order[0]);
+        server.run("stream pin t v json");
+        send(order[1]);
+        server.run("stream pin t v auto");
+        assert_eq!(server.column("t", "v::text"), json!(order.map(|at| ["1", r#"{"a":1}"#][at])));
+    }
+}
+
+#[test]
+fn an_erasure_names_undecoded_keys_and_no_text_lines() {
+    let server = start_with_topic("");
+    let id = server.register("t-key", &longs(&["id"]));
+    let records = [framed(id, &[2]), framed(id, &[0xff])].map(|key| (Some(key), Some(b"{}".to_vec())));
+    server.kafka().produce(&[(0, keyed_batch(&records))]);
+    let preview = server.run(r#"stream erase t --where "_key_json->>'id' = '1'" --dry-run"#).stderr;
+    assert_contains(preview, "1 record whose key was not decoded (_record 2)");
+
+    server.write("lines.txt", "one\ntwo\n");
+    server.run("append lines lines.txt");
+    assert!(
+        !server.run("stream erase lines --where _record=1 --dry-run").stderr.contains("could not examine")
+    );
+}
+
+#[test]
 fn the_latest_rows_follow_the_order_of_events_after_an_owner_returns() {
     let mut server = start_with_topic(&format!("--store ./store {SEAL_AT_ONCE}"));
     let send = |server: &TestServer, key: &str, n: Option<u8>| {

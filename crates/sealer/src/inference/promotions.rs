@@ -59,6 +59,15 @@ impl Pin {
         Pin { path: self.path.clone(), choice: Choice::Type(kind), guess }
     }
 
+    /// Returns the type that the column at the first `steps` of its path must have.
+    fn kind_at(&self, steps: usize) -> Kind {
+        match self.path.get(steps) {
+            Some(step) if step == ITEMS => Kind::List,
+            Some(_) => Kind::Struct,
+            None => self.kind(),
+        }
+    }
+
     /// Returns whether this is a user's pin or drop that decides about the column of `declared`, or about one around it.
     pub fn overrides(&self, declared: &Pin) -> bool {
         !self.is_guess() && !self.is_auto() && (declared.path.starts_with(&self.path) || self.drops(declared))
@@ -93,6 +102,37 @@ impl Shape {
         }
         promotions
     }
+
+    /// Returns the guesses that keep all values in their columns once the user's pin `hiding` ends. It hides the column of
+    /// `declared`, so no promotion is found for that. `known` has the earlier guesses.
+    pub fn hidden_guesses(&self, hiding: &Pin, mut known: Vec<Pin>, declared: &Pin) -> Vec<Pin> {
+        let guess = |path: &[String], kind| Pin {
+            path: path.to_vec(),
+            choice: Choice::Type(kind),
+            guess: Some(Guess { is_promotion: true, ..Guess::default() }),
+        };
+        let mut guesses = Vec::new();
+        known.retain(|pin| pin.path.starts_with(&hiding.path));
+        // Of the values that no schema has declared, only the user's type is known.
+        if let Choice::Type(kind) = hiding.choice
+            && known.is_empty()
+            && self.root.find(&hiding.path).is_some()
+        {
+            guesses.push(guess(&hiding.path, kind));
+            known.extend(guesses.clone());
+        }
+
+        for earlier in known.iter().filter(|pin| !pin.is_untyped() && !declared.is_untyped()) {
+            let depth =
+                earlier.path.iter().zip(&declared.path).take_while(|(one, other)| one == other).count();
+            let kinds = [earlier, declared].map(|pin| pin.kind_at(depth));
+            if depth > 0 && kinds[0] != kinds[1] && earlier.path != declared.path {
+                guesses.push(guess(&declared.path[..depth], kinds[0].common_with(kinds[1])));
+            }
+        }
+        guesses.push(declared.clone());
+        guesses
+    }
 }
 
 /// Returns the column along a declared path that cannot hold the declared values, with the type that it needs.
@@ -100,12 +140,8 @@ fn find_narrow_column<'p>(root: &Node, declared: &'p Pin) -> Option<(&'p [String
     let mut node = root;
     for (depth, step) in declared.path.iter().enumerate() {
         node = node.fields.iter().find(|field| field.key == *step)?;
-        let (path, remaining_steps) = declared.path.split_at(depth + 1);
-        let needed_kind = match remaining_steps.first() {
-            Some(step) if step == ITEMS => Kind::List,
-            Some(_) => Kind::Struct,
-            None => declared.kind(),
-        };
+        let path = &declared.path[..=depth];
+        let needed_kind = declared.kind_at(depth + 1);
         if node.kind != needed_kind {
             return Some((path, node.kind.common_with(needed_kind))).filter(|(_, kind)| *kind != node.kind);
         }

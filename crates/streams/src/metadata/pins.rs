@@ -34,6 +34,11 @@ impl StreamMetadata {
         self.pins.get(path)?.value.as_ref()
     }
 
+    /// Returns the declared types, also those that a person's pin hides.
+    pub(crate) fn guesses(&self) -> impl Iterator<Item = &Pin> {
+        self.declared.values().filter_map(|entry| entry.value.as_ref())
+    }
+
     pub(crate) fn guess_at(&self, path: &str) -> Option<&Pin> {
         self.declared.get(path)?.value.as_ref()
     }

@@ -83,6 +83,11 @@ impl Node {
             for Damage { name, what } in &stored.damaged {
                 tracing::warn!("{name} in the store is skipped, because {what}");
             }
+            if local.is_none() && stored.needs_repair() {
+                tracing::warn!(
+                    "the store has lost an object with schemas and views, so the latest may be missing"
+                );
+            }
             let mut file = stored.file.clone();
             if let Some(local) = &local {
                 file.merge(local);

@@ -149,9 +149,13 @@ impl NamedStream {
             columns = DeclaredColumn::all(shape, &requested, pins);
             for DeclaredColumn { pin, state, .. } in &columns {
                 // A person's pin only hides the type of a schema.
-                let is_hidden =
-                    || schema.is_some() && metadata.decided().any(|decided| decided.overrides(pin));
-                if *state == Declared::New || is_hidden() {
+                let hiding = schema.and_then(|_| metadata.decided().find(|decided| decided.overrides(pin)));
+                if let Some(hiding) = hiding {
+                    let known: Vec<Pin> = metadata.guesses().cloned().collect();
+                    for guess in shape.hidden_guesses(hiding, known, pin) {
+                        metadata.declare(&guess, now_ms);
+                    }
+                } else if *state == Declared::New {
                     metadata.declare(pin, now_ms);
                 }
             }

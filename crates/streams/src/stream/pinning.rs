@@ -166,7 +166,10 @@ impl NamedStream {
                     range,
                 });
             }
-            if pin.is_auto() && metadata.decision_at(&pin.path()).is_none() {
+            if pin.is_auto()
+                && metadata.schemas.is_empty()
+                && metadata.decision_at(&pin.path()).is_none_or(Pin::is_auto)
+            {
                 metadata.remove_guess(&pin.path(), now_ms);
             }
             metadata.pin(pin.clone(), now_ms);

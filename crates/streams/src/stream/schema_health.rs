@@ -118,8 +118,9 @@ impl NamedStream {
         }
         if let Some(Report { cause, .. }) = state.undecoded.as_ref().filter(|it| is_shown(it, UNDECODED_TTL))
         {
-            let message =
-                format!("a record of {name} was stored undecoded, so its columns are NULL: {cause}");
+            let message = format!(
+                "a record of {name} was stored with an undecoded value or key, whose columns are NULL: {cause}"
+            );
             conditions.push(ConditionKind::RecordsUndecoded.with_message(message));
         }
 
