@@ -24,6 +24,7 @@ mod column;
 mod frame;
 mod input;
 mod json_schema;
+mod json_text;
 mod output;
 mod protobuf;
 mod registry;

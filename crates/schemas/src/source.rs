@@ -12,6 +12,10 @@ const BYTES_MAX: usize = 2 << 20;
 pub(crate) const TYPES_MAX: usize = 2000;
 pub(crate) const FIELDS_MAX: usize = 20_000;
 
+/// The most objects and arrays in the JSON of a new schema. An Avro field can take several.
+pub(crate) const JSON_CONTAINERS_MAX: usize = 40_000;
+pub(crate) const AVRO_CONTAINERS_MAX: usize = 100_000;
+
 /// A schema language.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
@@ -45,6 +49,10 @@ impl Source {
     /// Returns whether a schema with this name is among the imports.
     pub fn has_import(&self, name: &str) -> bool {
         self.imports.iter().any(|(known, _)| known == name)
+    }
+
+    pub(crate) fn texts(&self) -> impl Iterator<Item = &str> {
+        self.imports.iter().map(|(_, text)| text.as_str()).chain([self.text.as_str()])
     }
 
     /// Checks the limits on size.

@@ -39,6 +39,8 @@ impl Resolved {
             | ("float" | "double", Value::Number(_))
             | ("string" | "bytes" | "enum" | "fixed", Value::String(_)) => true,
             ("float" | "double", Value::String(number)) => number.parse::<f64>().is_ok(),
+            // `-0` is read as a double.
+            ("int" | "long", _) if value.as_f64() == Some(0.0) => true,
             ("int", _) => value.as_i64().is_some_and(|number| i32::try_from(number).is_ok()),
             ("long", _) => value.is_i64(),
             ("array", Value::Array(items)) => {

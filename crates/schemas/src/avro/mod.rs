@@ -3,6 +3,7 @@
 mod compatibility;
 mod decode;
 mod defaults;
+mod outline;
 mod plan;
 mod resolved;
 

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use serde_json::{Map, Value, json};
 
 use crate::avro::parse;
+use crate::json_text::{marked_number, with_exact_numbers};
 use crate::source::{FIELDS_MAX, Source, TYPES_MAX};
 
 const PRIMITIVES: [&str; 8] = ["null", "boolean", "int", "long", "float", "double", "bytes", "string"];
@@ -38,9 +39,9 @@ impl Resolved {
     pub(crate) fn new(source: &Source) -> Result<Resolved, String> {
         let mut resolver = Resolver::default();
         for (_, text) in &source.imports {
-            resolver.resolve(parse(text)?, "");
+            resolver.resolve(parse(&with_exact_numbers(text))?, "");
         }
-        let root = resolver.resolve(parse(&source.text)?, "");
+        let root = resolver.resolve(parse(&with_exact_numbers(&source.text))?, "");
 
         // The definitions of imports count only as far as they are used.
         let mut definitions = BTreeMap::new();
@@ -168,7 +169,7 @@ impl Resolver {
             field.insert("order".to_owned(), order.into());
         }
         if let Some(default) = field.get_mut("default") {
-            remove_zero_fractions(default);
+            respell_numbers(default);
         }
         if let Some(own) = field.get_mut("type") {
             *own = self.resolve(own.take(), namespace);
@@ -196,7 +197,7 @@ pub(super) fn fields(definition: &Value) -> &[Value] {
     list(&definition["fields"])
 }
 
-fn qualified(name: &str, namespace: &str) -> String {
+pub(super) fn qualified(name: &str, namespace: &str) -> String {
     if name.contains('.') || namespace.is_empty() {
         name.trim_start_matches('.').to_owned()
     } else {
@@ -214,13 +215,19 @@ fn remove_unset(attributes: &mut Map<String, Value>, full_alias: impl Fn(&str) -
     }
 }
 
-/// Clients print the default of a `double` as `1` or as `1.0`.
-fn remove_zero_fractions(json: &mut Value) {
+/// Clients print the default of a `double` as `1` or as `1.0`, and round it. But `-0.0` is another double than `0.0`.
+fn respell_numbers(json: &mut Value) {
+    if let Some(Ok(rounded)) = marked_number(json).map(str::parse::<f64>) {
+        *json = rounded.into();
+    }
     match json {
-        Value::Array(items) => items.iter_mut().for_each(remove_zero_fractions),
-        Value::Object(entries) => entries.values_mut().for_each(remove_zero_fractions),
+        Value::Array(items) => items.iter_mut().for_each(respell_numbers),
+        Value::Object(entries) => entries.values_mut().for_each(respell_numbers),
         Value::Number(number) => {
-            if let Some(Ok(whole)) = number.to_string().strip_suffix(".0").map(str::parse::<i64>) {
+            let text = number.to_string();
+            if let Some(Ok(whole)) =
+                text.strip_suffix(".0").filter(|whole| *whole != "-0").map(str::parse::<i64>)
+            {
                 *json = whole.into();
             }
         }

@@ -3,10 +3,13 @@
 mod compatibility;
 mod containers;
 mod forms;
+mod links;
+mod patterns;
 
 use serde_json::Value;
 
 use crate::column::{self, Column, Layout};
+use crate::json_text::with_exact_numbers;
 use crate::source::Source;
 
 /// The most `$ref`s and wrappers that lead to one type. They may form a cycle.
@@ -22,7 +25,7 @@ const CONNECT_TYPES: [(&str, &str); 6] = [
     ("io.debezium.time.NanoTimestamp", "local_time(ns)"),
 ];
 
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub(crate) struct JsonSchema {
     root: Value,
     imports: Vec<(String, Value)>,
@@ -50,6 +53,18 @@ impl JsonSchema {
         };
         let imports = source.imports.iter().map(|(name, text)| Ok((name.clone(), parse(text)?)));
         Ok(JsonSchema { root: parse(&source.text)?, imports: imports.collect::<Result<_, String>>()? })
+    }
+
+    /// Compiles a schema to be compared with others, for which no number may be rounded.
+    pub(crate) fn compile_exactly(source: &Source) -> Result<JsonSchema, String> {
+        let exact = |text: &str| with_exact_numbers(text).into_owned();
+        let imports = source.imports.iter().map(|(name, text)| (name.clone(), exact(text))).collect();
+        JsonSchema::compile(&Source { format: source.format, text: exact(&source.text), imports })
+    }
+
+    /// Returns the schema without whitespace, and with sorted keys.
+    pub(crate) fn identity(&self) -> String {
+        self.root.to_string()
     }
 
     pub(crate) fn columns(&self, may_nest: &dyn Fn(&str) -> bool) -> Vec<Column> {

@@ -3,12 +3,12 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use prost::Message;
-use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
+use prost_reflect::prost_types::FileDescriptorProto;
 use prost_reflect::{DynamicMessage, FileDescriptor, ReflectMessage, Value};
 use protox::file::{File, FileResolver, GoogleFileResolver};
 use protox::{Compiler, Error};
 
-use crate::source::{FIELDS_MAX, Source, TYPES_MAX, ensure_name_len};
+use crate::source::{Source, ensure_name_len};
 
 const MAIN: &str = "registered-schema.proto";
 const META: &str = "confluent/meta.proto";
@@ -28,36 +28,6 @@ pub(super) fn compile(source: &Source) -> Result<FileDescriptor, String> {
 /// Returns whether a schema is a descriptor in Base64, as Python's client sends it. No text of a file is valid Base64.
 pub(crate) fn is_descriptor(text: &str) -> bool {
     !text.is_empty() && BASE64_STANDARD.decode(text).is_ok()
-}
-
-/// Checks the number of definitions before they are compiled. It leaves syntax errors to the compiler.
-pub(crate) fn ensure_size(source: &Source) -> Result<(), String> {
-    let mut types = 0;
-    let mut fields = 0;
-    for text in source.imports.iter().map(|(_, text)| text).chain([&source.text]) {
-        let file =
-            if is_descriptor(text) { from_descriptor(MAIN, text) } else { File::from_source(MAIN, text) };
-        let Ok(file) = file else { continue };
-        let file = file.file_descriptor_proto();
-
-        let mut enums: Vec<_> = file.enum_type.iter().collect();
-        let mut unvisited: Vec<&DescriptorProto> = file.message_type.iter().collect();
-        while let Some(message) = unvisited.pop() {
-            types += 1;
-            fields += message.field.len() + message.extension.len();
-            enums.extend(&message.enum_type);
-            unvisited.extend(&message.nested_type);
-        }
-        types += enums.len() + file.service.len();
-        fields += file.extension.len() + enums.iter().map(|own| own.value.len()).sum::<usize>();
-        fields += file.service.iter().map(|service| service.method.len()).sum::<usize>();
-    }
-    if types > TYPES_MAX || fields > FIELDS_MAX {
-        return Err(format!(
-            "a schema can have at most {TYPES_MAX} messages and enums, and {FIELDS_MAX} fields and values"
-        ));
-    }
-    Ok(())
 }
 
 impl FileResolver for Files {

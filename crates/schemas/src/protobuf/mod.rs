@@ -5,6 +5,7 @@ mod decode;
 mod files;
 mod options;
 mod plan;
+mod size;
 mod text;
 
 use std::collections::BTreeMap;
@@ -17,7 +18,8 @@ use crate::column::{self, Column};
 use crate::protobuf::plan::{MapEntries, Plan, TypeRef};
 use crate::source::Source;
 
-pub(crate) use crate::protobuf::files::{ensure_size, is_descriptor};
+pub(crate) use crate::protobuf::files::is_descriptor;
+pub(crate) use crate::protobuf::size::ensure_size;
 
 #[derive(Debug)]
 pub(crate) struct Protobuf {

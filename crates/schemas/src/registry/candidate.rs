@@ -87,6 +87,9 @@ impl Registry<'_> {
         if known.format != wanted.format || !has_references || !has_extras {
             return None;
         }
+        if !candidate.meaning.may_be(&known.text) {
+            return None;
+        }
 
         let meaning = self.meaning(&known).ok().filter(|meaning| meaning.identity() == candidate.identity)?;
         Some(if !meaning.has_indexes_of(&candidate.meaning) {
@@ -102,7 +105,7 @@ impl Registry<'_> {
     pub(super) fn identify_candidate(self, candidate: &Candidate) -> (Option<u32>, String) {
         let is_same = |id| self.compare(id, candidate) == Some(Match::Same);
 
-        // Earlier versions have left options out of the digest, so another schema can have it.
+        // The digest has rounded numbers, and earlier versions have left options out. So another schema can have it.
         let mut guid = candidate.digest();
         while let Some((id, _)) = self.guids().find(|(_, known)| *known == guid) {
             if is_same(id) {

@@ -4,14 +4,15 @@ use serde_json::Value;
 
 use crate::avro::{Avro, Resolved};
 use crate::json_schema::JsonSchema;
+use crate::json_text::{ensure_containers, with_exact_numbers};
 use crate::protobuf::{self, Protobuf};
-use crate::source::{Format, Source};
+use crate::source::{AVRO_CONTAINERS_MAX, Format, JSON_CONTAINERS_MAX, Source};
 
 #[derive(Debug)]
 pub(super) enum Meaning {
     Avro(Resolved),
     Protobuf(Protobuf),
-    Json(JsonSchema, String),
+    Json(JsonSchema),
 }
 
 impl Meaning {
@@ -20,15 +21,17 @@ impl Meaning {
         Ok(match source.format {
             Format::Avro => Meaning::Avro(Resolved::new(source)?),
             Format::Protobuf => Meaning::Protobuf(Protobuf::compile(source)?),
-            Format::Json => Meaning::Json(JsonSchema::compile(source)?, compact(&source.text)),
+            Format::Json => Meaning::Json(JsonSchema::compile_exactly(source)?),
         })
     }
 
     /// Reads the schema of a request. Its size is checked before the libraries compile it.
     pub(super) fn of_request(source: &Source) -> Result<Meaning, String> {
         source.ensure_within_limits()?;
-        if source.format == Format::Protobuf {
-            protobuf::ensure_size(source)?;
+        match source.format {
+            Format::Avro => ensure_containers(source, AVRO_CONTAINERS_MAX)?,
+            Format::Protobuf => protobuf::ensure_size(source)?,
+            Format::Json => ensure_containers(source, JSON_CONTAINERS_MAX)?,
         }
         let meaning = Meaning::of_stored(source)?;
         if let Meaning::Avro(resolved) = &meaning {
@@ -48,8 +51,13 @@ impl Meaning {
         match self {
             Meaning::Avro(resolved) => resolved.identity(),
             Meaning::Protobuf(protobuf) => protobuf.text(),
-            Meaning::Json(_, text) => text.clone(),
+            Meaning::Json(json) => json.identity(),
         }
+    }
+
+    /// Returns false only if a schema with this text has another identity. It is much faster than reading that schema.
+    pub(super) fn may_be(&self, text: &str) -> bool {
+        if let Meaning::Avro(resolved) = self { resolved.may_be(text) } else { true }
     }
 
     /// Returns whether the values of two schemas with one identity select their nested messages by the same indexes.
@@ -65,7 +73,12 @@ impl Meaning {
     /// Returns what a new GUID is derived from. It must stay the same in later versions of Loghold: a schema that a
     /// restored registry lacks is registered again, and has to get the id that its producers remember.
     pub(super) fn digested_text(&self, text: &str) -> String {
-        if let Meaning::Protobuf(protobuf) = self { protobuf.text() } else { compact(text) }
+        match self {
+            Meaning::Protobuf(protobuf) => protobuf.text(),
+            // This equals the compact text, and takes no second `Value`.
+            Meaning::Json(json) if with_exact_numbers(text) == text => json.identity(),
+            _ => compact(text),
+        }
     }
 
     /// Checks that this schema reads all data of `writer`.
@@ -73,7 +86,7 @@ impl Meaning {
         match (self, writer) {
             (Meaning::Avro(reader), Meaning::Avro(writer)) => reader.ensure_reads(writer),
             (Meaning::Protobuf(reader), Meaning::Protobuf(writer)) => reader.ensure_reads(writer),
-            (Meaning::Json(reader, _), Meaning::Json(writer, _)) => reader.ensure_reads(writer),
+            (Meaning::Json(reader), Meaning::Json(writer)) => reader.ensure_reads(writer),
             _ => Err("Incompatible because of different schema type".to_owned()),
         }
     }
