@@ -336,3 +336,153 @@ fn bare_bytes_have_no_length_and_a_map_counts_among_nested_messages_only_in_a_de
         assert!(json_of(&schema, b"\x04\0\x02\x08\x05").contains(&format!(r#""{field}":5"#)), "{field}");
     }
 }
+
+/// Returns why a JSON schema cannot follow another, or nothing.
+fn json_refusal(old: &Value, new: &Value) -> String {
+    second_version("JSON", &old.to_string(), "JSON", &new.to_string())
+        .map(|error| error.message)
+        .unwrap_or_default()
+}
+
+#[test]
+fn a_changed_type_is_found_behind_each_kind_of_reference_and_pattern() {
+    for template in [
+        r##"{"$ref":"#/definitions/L%3Cx%3E","definitions":{"L<x>":{"type":"T"}}}"##,
+        r##"{"$ref":"#x","definitions":{"x":{"$id":"#x","type":"T"}}}"##,
+        r##"{"$ref":"#x","$defs":{"x":{"$anchor":"x","type":"T"}}}"##,
+        r#"{"$ref":"urn:x:addr","$defs":{"x":{"$id":"urn:x:addr","type":"T"}}}"#,
+        r#"{"$id":"http://h/a/b","$ref":"../c","$defs":{"x":{"$id":"http://h/c","type":"T"}}}"#,
+        r##"{"$ref":"urn:x","$defs":{"y":{},"x":{"$id":"urn:x","$ref":"#/$defs/y","$defs":{"y":{"type":"T"}}}}}"##,
+        r##"{"$ref":"#/$defs/x","type":"T","$defs":{"x":{}}}"##,
+        r##"{"$ref":"#/$defs/x","unevaluatedProperties":false,"$defs":{"x":{"properties":{"a":{"type":"T"}}}}}"##,
+        r#"{"patternProperties":{"^a":{"type":"T"}}}"#,
+        r#"{"properties":{"a":{}},"patternProperties":{"^(?!b)":{"type":"T"}}}"#,
+    ] {
+        let [string, integer, number] = ["string", "integer", "number"]
+            .map(|kind| serde_json::from_str::<Value>(&template.replace('T', kind)).unwrap());
+        assert!(json_refusal(&string, &integer).contains("TYPE_CHANGED"), "{template}");
+        assert_eq!(json_refusal(&integer, &number), "", "{template}");
+    }
+    let draft_7 = |kind: &str| json!({ "$schema": "http://json-schema.org/draft-07/schema#", "$ref": "#/x", "type": kind, "x": {} });
+    assert_eq!(json_refusal(&draft_7("string"), &draft_7("integer")), "");
+}
+
+#[test]
+fn a_pattern_is_compared_with_all_that_it_may_match() {
+    let closed = |patterns: Value| json!({ "patternProperties": patterns, "additionalProperties": false });
+    let [string, integer] = ["string", "integer"].map(|kind| json!({ "type": kind }));
+    let old = closed(json!({ "^a": string }));
+    assert_eq!(json_refusal(&old, &closed(json!({ "^a": string, "^b": integer }))), "");
+    assert!(json_refusal(&old, &closed(json!({ "^a": string, "b$": integer }))).contains("may overlap"));
+    assert!(json_refusal(&old, &closed(json!({}))).contains("REMOVED_FROM_CLOSED"));
+}
+
+#[test]
+fn a_reference_without_one_target_is_compatible_only_in_the_same_document() {
+    let twice = json!({ "x": { "$anchor": "x" }, "y": { "$anchor": "x", "type": "null" } });
+    for reference in ["other.json", "#/missing", "#x", "#/items"] {
+        let schema = |title: &str| json!({ "title": title, "items": { "$ref": reference }, "$defs": twice });
+        assert!(json_refusal(&schema("a"), &schema("b")).contains("cannot be resolved"), "{reference}");
+        let body = |owner: &str| json!({ "schemaType": "JSON", "schema": schema("a").to_string(), "metadata": { "owner": owner } });
+        assert_eq!(register_all(&[body("a"), body("b")]).0, [1, 2]);
+    }
+}
+
+#[test]
+fn numbers_count_with_all_their_digits() {
+    let field = r#"{"type":"record","name":"R","fields":[{"name":"a","type":"double","default":#}]}"#;
+    for (format, template, numbers, is_same) in [
+        ("JSON", r#"{"maximum":#}"#, ["99999999999999999999", "100000000000000000000"], false),
+        ("JSON", r#"{"const":#}"#, ["0.1", "0.10000000000000000001"], false),
+        ("JSON", r#"{"const":#}"#, ["0.10000000000000000001", r#""\u00000.10000000000000000001e0""#], false),
+        ("JSON", r#"{"const":#}"#, ["0.10000000000000000001", "1.00000000000000000010e-1"], true),
+        (
+            "AVRO",
+            r#"{"type":"int","x":#}"#,
+            ["10000000000000000000000000", "10000000000000000000000001"],
+            false,
+        ),
+        ("AVRO", field, ["0.0", "-0.0"], false),
+        ("AVRO", field, ["3.14159265358979323846", "3.141592653589793"], true),
+    ] {
+        let mut entries = Entries::new();
+        let ids = numbers.map(|number| {
+            let body = json!({ "schemaType": format, "schema": template.replace('#', number) });
+            let (version, edits) =
+                Registry(&entries).register(number, &serde_json::from_value(body).unwrap()).unwrap();
+            entries.extend(edits.into_iter().map(|(key, value)| (key, value.unwrap())));
+            version.id
+        });
+        assert_eq!(ids[0] == ids[1], is_same, "{numbers:?}");
+    }
+
+    for (keyword, wide, narrow) in [
+        ("maximum", "9007199254740993", "9007199254740992"),
+        ("maximum", "100000000000000000000", "99999999999999999999"),
+        ("minimum", "-0.10000000000000000001", "-0.1"),
+        ("minimum", "0", "1e-999"),
+        ("multipleOf", "0.1", "0.3"),
+        ("multipleOf", "0.25", "1e30"),
+    ] {
+        let [wide, narrow] = [wide, narrow].map(|number| format!(r#"{{"{keyword}":{number}}}"#));
+        assert_eq!(second_version("JSON", &narrow, "JSON", &wide), None);
+        assert_eq!(second_version("JSON", &wide, "JSON", &narrow).unwrap().code, 409, "{narrow}");
+    }
+}
+
+#[test]
+fn the_work_of_a_json_check_is_bounded() {
+    let any = |count: usize| json!({ "anyOf": vec![json!({}); count] });
+    assert_eq!(json_refusal(&any(20_000), &any(20_001)), "");
+    let mut nulls = vec![json!({ "type": "null" }); 20_000];
+    let old = json!({ "anyOf": nulls });
+    nulls.fill(json!(false));
+    nulls.insert(0, json!({}));
+    assert!(json_refusal(&old, &json!({ "anyOf": nulls })).contains("too large to be checked"));
+
+    let wrapped = |kind: &str| (0..20).fold(json!({ "type": kind }), |inner, _| json!({ "allOf": [inner] }));
+    assert!(json_refusal(&wrapped("string"), &wrapped("integer")).contains("too large to be checked"));
+
+    let chain = |kind: &str| {
+        let link = |n: usize| json!({ "properties": { "a": { "$ref": format!("#/links/{n}") } } });
+        json!({ "$ref": "#/links/0", "links": (1..500).map(link).chain([json!({ "type": kind })]).collect::<Value>() })
+    };
+    assert!(json_refusal(&chain("string"), &chain("integer")).contains("too large to be checked"));
+
+    let constants: Vec<Value> = (0..800).map(|n| json!({ "const": n })).collect();
+    let reversed: Vec<&Value> = constants.iter().rev().collect();
+    assert_eq!(json_refusal(&json!({ "oneOf": constants }), &json!({ "oneOf": reversed })), "");
+}
+
+#[test]
+fn a_pattern_is_compiled_once_and_has_ascii_classes() {
+    let words = json!({ "patternProperties": { r"^\w{1,20}$": {} }, "additionalProperties": false });
+    let closed = |properties: Value| json!({ "properties": properties, "additionalProperties": false });
+    assert_eq!(json_refusal(&closed((0..6000).map(|n| (format!("p{n}"), json!({}))).collect()), &words), "");
+    assert!(json_refusal(&closed(json!({ "é": {} })), &words).contains("REMOVED_FROM_CLOSED"));
+}
+
+#[test]
+fn a_schema_is_measured_before_it_is_parsed() {
+    use base64::Engine;
+
+    // Each text ends with a syntax error, which a parser would report instead.
+    let descriptor = base64::prelude::BASE64_STANDARD.encode([b"\x22\0".repeat(2001), vec![0xff]].concat());
+    for (format, old, new, cause) in [
+        ("PROTOBUF", "", "message M { int32 a = 1; }".repeat(2001) + "}", "at most 2000 messages"),
+        ("PROTOBUF", "", format!("enum E {{ {}", "V = 1;".repeat(20_001)), "20000 fields"),
+        ("PROTOBUF", "", format!("message M {{ reserved {}", "1,".repeat(20_001)), "20000 fields"),
+        ("PROTOBUF", "", "option a = 1;".repeat(60_000) + "}", "at most 300000 words"),
+        ("PROTOBUF", "", descriptor, "at most 2000 messages"),
+        ("JSON", "{}", format!("[{}", "{},".repeat(40_000)), "at most 40000 JSON objects"),
+        ("AVRO", "\"int\"", format!("[{}", "{},".repeat(100_000)), "at most 100000 JSON objects"),
+    ] {
+        let error = second_version(format, old, format, &new).unwrap();
+        assert!(error.code == 42201 && error.message.contains(cause), "{}", error.message);
+    }
+
+    let messages: Vec<String> = (0..2000)
+        .map(|n| format!("message M{n} {{ /* enum A {{}} */ optional string message = 1 [default = ';enum B {{']; }} // enum C {{\n"))
+        .collect();
+    assert_eq!(second_version("PROTOBUF", "", "PROTOBUF", &messages.concat()), None);
+}
