@@ -25,6 +25,7 @@ use crate::manifest::{
     MANIFEST_BYTES_MAX, MANIFESTS, Manifest, digest_of, manifest_name, sequence_of, split_epoch,
 };
 use crate::place::Created;
+use crate::shared_chunk::SharedChunk;
 use crate::store::Store;
 use crate::summary::Summary;
 
@@ -39,6 +40,9 @@ const CHECKPOINTS_PER_PUBLISH_MAX: usize = 1024;
 /// How many manifests are requested at once. A poll seldom finds more than two, and each request costs money.
 const FIRST_READ_BATCHES: [usize; 5] = [1, 1, 1, 4, 16];
 const READ_BATCH_MAX: usize = 32;
+
+/// From this many chunks on, decoding an epoch takes several megabytes.
+const LARGE_EPOCH_CHUNKS: usize = 1000;
 
 /// How often one call restarts because another epoch has started.
 const EPOCH_RESTARTS_MAX: usize = 64;
@@ -100,8 +104,8 @@ impl ManifestChain {
     /// [`Error::Store`].
     pub fn next_after(&mut self, sequence: u64) -> Result<Vec<Manifest>, Error> {
         self.refresh()?;
-        let first_new_index = self.manifests().partition_point(|chunk| chunk.sequence <= sequence);
-        Ok(self.manifests().get(first_new_index..).unwrap_or_default().to_vec())
+        let first_new_index = self.chunks().partition_point(|chunk| chunk.sequence <= sequence);
+        Ok(self.chunks().iter().skip(first_new_index).map(SharedChunk::manifest).cloned().collect())
     }
 
     /// Reads the new manifests.
@@ -126,7 +130,7 @@ impl ManifestChain {
             self.read_to_end()?;
         }
         let listing_interval =
-            if self.last().is_some() { LISTING_INTERVAL + self.manifests().len() / 16 } else { 0 };
+            if self.last().is_some() { LISTING_INTERVAL + self.chunks().len() / 16 } else { 0 };
         self.refreshes_since_listing =
             self.refreshes_since_listing.map(|count| count + 1).filter(|count| *count < listing_interval);
         if self.refreshes_since_listing.is_some() {
@@ -419,7 +423,15 @@ impl ManifestChain {
         let Some(epoch) = Epoch::newest(&self.store, known_epoch)? else { return Ok(false) };
         self.base_epoch = epoch.number;
         self.state = ChainState::at(epoch);
+        self.release_epoch_memory();
         Ok(true)
+    }
+
+    /// Returns the memory to the system that decoding one of its epochs has left free, if that is much.
+    pub fn release_epoch_memory(&self) {
+        if self.chunks().len() >= LARGE_EPOCH_CHUNKS {
+            host::release_free_memory();
+        }
     }
 
     /// Reads manifests until the next one does not exist.
@@ -492,10 +504,10 @@ impl ManifestChain {
             for size in CHECKPOINT_SIZES.into_iter().rev().filter(|size| last_sequence.is_multiple_of(*size))
             {
                 let manifests = self
-                    .manifests()
+                    .chunks()
                     .get(to_usize(last_sequence - size)..to_usize(last_sequence))
                     .unwrap_or_default();
-                let bytes = manifests.iter().flat_map(Manifest::encode).collect();
+                let bytes = manifests.iter().flat_map(|chunk| chunk.encode()).collect();
                 if (Checkpoint { size, last_sequence }).write(&self.store, bytes).is_err() {
                     return;
                 }
@@ -523,12 +535,17 @@ impl ManifestChain {
     /// Returns all manifests that were read, in order. In a store with epochs their numbers have gaps, because the
     /// chain forgets the chunks that were dead when an epoch started.
     pub fn manifests(&self) -> &[Manifest] {
+        self.state.copies()
+    }
+
+    /// Like [`ManifestChain::manifests`], which has to copy them at its first call.
+    pub fn chunks(&self) -> &[SharedChunk] {
         &self.state.manifests
     }
 
     /// Returns the last manifest that was read.
     pub fn last(&self) -> Option<&Manifest> {
-        self.state.manifests.last()
+        self.state.manifests.last().map(SharedChunk::manifest)
     }
 
     /// Returns the last sealed chunk. Everything up to its last record is sealed.
@@ -543,7 +560,7 @@ impl ManifestChain {
 
     /// Returns a sealed chunk by its index, counted from 0 and excluding compactions.
     pub fn sealed(&self, index: usize) -> Option<&Manifest> {
-        self.state.manifests.get(*self.state.sealed.get(index)?)
+        self.state.manifest_at(*self.state.sealed.get(index)?)
     }
 
     /// Returns the sequence number of the next manifest.
@@ -554,12 +571,17 @@ impl ManifestChain {
     /// Returns the chunks that make up the dataset now, in the order of their blocks: those that no other
     /// chunk replaces, and that no epoch has dropped.
     pub fn live(&self) -> Vec<&Manifest> {
-        self.state.live.iter().filter_map(|index| self.state.manifests.get(*index)).collect()
+        self.live_chunks().map(SharedChunk::manifest).collect()
+    }
+
+    /// Like [`ManifestChain::live`], with their statistics.
+    pub fn live_chunks(&self) -> impl Iterator<Item = &SharedChunk> {
+        self.state.live.iter().filter_map(|index| self.chunks().get(*index))
     }
 
     /// Returns the last of the [live](Self::live) chunks.
     pub fn last_live(&self) -> Option<&Manifest> {
-        self.state.manifests.get(*self.state.live.last()?)
+        self.state.manifest_at(*self.state.live.last()?)
     }
 
     /// Returns the first of the [live](Self::live) chunks that ends at or after both this record and this
@@ -569,7 +591,7 @@ impl ManifestChain {
             let chunk = self.state.manifests.get(*index);
             chunk.is_some_and(|chunk| chunk.last_transid < transid || chunk.last_block < block)
         };
-        self.state.manifests.get(*self.state.live.get(self.state.live.partition_point(is_before))?)
+        self.state.manifest_at(*self.state.live.get(self.state.live.partition_point(is_before))?)
     }
 
     /// Returns true if this chunk is one of the [live](Self::live) ones.
@@ -579,12 +601,24 @@ impl ManifestChain {
 
     /// Returns the chunk whose manifest has this number, if it is among [those that were read](Self::manifests).
     pub fn numbered(&self, sequence: u64) -> Option<&Manifest> {
-        self.state.numbered(sequence)
+        self.state.numbered(sequence).map(SharedChunk::manifest)
     }
 
-    /// Returns the row statistics of a chunk, if its manifest has them.
+    /// Returns the row statistics of a chunk, if its manifest has them. They then stay unpacked in memory, which
+    /// [`ManifestChain::shared`] avoids.
     pub fn summary(&self, chunk: &Manifest) -> Option<&Arc<Summary>> {
-        self.state.summaries.get(&chunk.path)
+        self.shared(chunk)?.summary()
+    }
+
+    /// Returns a chunk with its row statistics, if it is among [those that were read](Self::chunks).
+    pub fn shared(&self, chunk: &Manifest) -> Option<&SharedChunk> {
+        let numbered = self.state.numbered(chunk.sequence).filter(|known| known.path == chunk.path);
+        numbered.or_else(|| self.chunks().iter().rfind(|known| known.path == chunk.path))
+    }
+
+    /// Returns when a chunk's first and last record were appended, in Unix milliseconds, if its manifest says so.
+    pub fn appended_ms(&self, chunk: &Manifest) -> Option<[u64; 2]> {
+        self.shared(chunk)?.appended_ms()
     }
 
     /// Returns the number of the current epoch, or 0 in a store without epochs.

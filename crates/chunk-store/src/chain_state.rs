@@ -6,21 +6,21 @@
 //! chunk is either *sealed* from the log, or a compaction that replaces other chunks. The *head* is the last sealed
 //! one.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashSet};
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::OnceLock;
 
 use crate::entry::{Entry, EpochMarker};
 use crate::epoch::{Epoch, VERSION};
 use crate::manifest::{Manifest, manifest_name, split_epoch};
-use crate::summary::Summary;
+use crate::shared_chunk::SharedChunk;
+use crate::summary::PackedSummary;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ChainState {
     /// The manifests of the loaded epoch and all later ones, ordered by sequence number.
-    pub(crate) manifests: Vec<Manifest>,
-    /// The row statistics of the chunks, by chunk directory.
-    pub(crate) summaries: HashMap<String, Arc<Summary>>,
+    pub(crate) manifests: Vec<SharedChunk>,
+    copies: Copies,
     /// The sequence number of the last entry.
     pub(crate) length: u64,
     /// The digest of the last entry.
@@ -31,6 +31,16 @@ pub(crate) struct ChainState {
     pub(crate) live: Vec<usize>,
     /// `None` before the first epoch.
     pub(crate) start: Option<EpochStart>,
+}
+
+/// The manifests as one slice, once a caller has asked for that. A clone starts without them.
+#[derive(Debug, Default)]
+struct Copies(OnceLock<Vec<Manifest>>);
+
+impl Clone for Copies {
+    fn clone(&self) -> Copies {
+        Copies::default()
+    }
 }
 
 /// The state right after the last epoch marker. `head` and `live` are indices in `manifests`.
@@ -53,17 +63,12 @@ impl ChainState {
         let Epoch { chunks, digest, first_mark, head, mark, number, .. } = epoch;
         let live_sequences: Vec<u64> = chunks.iter().map(|(chunk, _)| chunk.sequence).collect();
         let head_sequence = head.sequence;
-        let mut manifests = vec![head];
-        let mut summaries = HashMap::new();
-        for (chunk, summary) in chunks {
-            if let Some(summary) = summary {
-                summaries.insert(chunk.path.clone(), Arc::new(summary));
-            }
-            manifests.push(chunk);
+        let mut manifests: Vec<_> =
+            chunks.into_iter().map(|(chunk, summary)| SharedChunk::new(chunk, summary)).collect();
+        if !live_sequences.contains(&head_sequence) {
+            manifests.push(head.into());
         }
         manifests.sort_by_key(|chunk| chunk.sequence);
-        // The head may be among the live chunks too.
-        manifests.dedup_by_key(|chunk| chunk.sequence);
 
         let index_of = |sequence: u64| manifests.partition_point(|chunk| chunk.sequence < sequence);
         let head = index_of(head_sequence);
@@ -72,7 +77,7 @@ impl ChainState {
             EpochStart { epoch: number, mark, first_mark, digest: digest.clone(), head, live: live.clone() };
         ChainState {
             manifests,
-            summaries,
+            copies: Copies::default(),
             length: mark,
             digest: Some(digest),
             sealed: vec![head],
@@ -85,11 +90,8 @@ impl ChainState {
     pub(crate) fn epoch_start(&self) -> Option<Epoch> {
         let EpochStart { epoch, mark, first_mark, digest, head, live } = self.start.clone()?;
         let chunks = live.into_iter().filter_map(|index| self.manifests.get(index));
-        let chunks = chunks.map(|chunk| {
-            (chunk.clone(), self.summaries.get(&chunk.path).map(|summary| Summary::clone(summary)))
-        });
-        let chunks = chunks.collect();
-        let head = self.manifests.get(head)?.clone();
+        let chunks = chunks.map(|chunk| (chunk.manifest().clone(), chunk.packed().cloned())).collect();
+        let head = self.manifest_at(head)?.clone();
         Some(Epoch { chunks, digest, first_mark, head, mark, number: epoch, version: VERSION, written_ms: 0 })
     }
 
@@ -99,10 +101,18 @@ impl ChainState {
 
     pub(crate) fn head(&self) -> Option<&Manifest> {
         // A compaction contains old records only, so it is never the head, even if its manifest is the last.
-        self.manifests.get(*self.sealed.last()?)
+        self.manifest_at(*self.sealed.last()?)
     }
 
-    pub(crate) fn numbered(&self, sequence: u64) -> Option<&Manifest> {
+    pub(crate) fn manifest_at(&self, index: usize) -> Option<&Manifest> {
+        self.manifests.get(index).map(SharedChunk::manifest)
+    }
+
+    pub(crate) fn copies(&self) -> &[Manifest] {
+        self.copies.0.get_or_init(|| self.manifests.iter().map(SharedChunk::manifest).cloned().collect())
+    }
+
+    pub(crate) fn numbered(&self, sequence: u64) -> Option<&SharedChunk> {
         self.manifests.get(self.manifests.binary_search_by_key(&sequence, |chunk| chunk.sequence).ok()?)
     }
 
@@ -116,10 +126,10 @@ impl ChainState {
                     self.sealed.push(index);
                 }
                 self.live.splice(replaced_range, [index]);
-                if let Some(summary) = summary {
-                    self.summaries.insert(manifest.path.clone(), Arc::new(summary));
+                if let Some(copies) = self.copies.0.get_mut() {
+                    copies.push(Manifest::clone(&manifest));
                 }
-                self.manifests.push(*manifest);
+                self.manifests.push(SharedChunk::new(*manifest, summary.map(PackedSummary::from)));
             }
             Entry::Marker(marker) => {
                 let EpochMarker { epoch, sequence, .. } = marker;
@@ -262,7 +272,7 @@ impl ChainState {
     /// Returns the range of `live` that a compaction replaces. `None` unless it covers exactly the records
     /// of these chunks.
     pub(crate) fn compacted_range(&self, manifest: &Manifest) -> Option<Range<usize>> {
-        let chunk_at = |index: &usize| self.manifests.get(*index);
+        let chunk_at = |index: &usize| self.manifest_at(*index);
         let is_before =
             |index: &usize| chunk_at(index).is_some_and(|chunk| chunk.first_block < manifest.first_block);
         let start = self.live.partition_point(is_before);

@@ -15,7 +15,7 @@ use crate::decode_error::{DecodeError, VersionProbe};
 use crate::error::Error;
 use crate::manifest::{Manifest, ensure_chunk_version};
 use crate::store::Store;
-use crate::summary::Summary;
+use crate::summary::PackedSummary;
 
 pub(crate) const EPOCHS: &str = "epochs";
 
@@ -37,7 +37,7 @@ pub(crate) const VERSION: u32 = 1;
 #[serde(deny_unknown_fields)]
 pub struct Epoch {
     /// The live chunks in order.
-    pub(crate) chunks: Vec<(Manifest, Option<Summary>)>,
+    pub(crate) chunks: Vec<(Manifest, Option<PackedSummary>)>,
     /// The BLAKE3 of the marker.
     pub(crate) digest: String,
     /// The sequence number of the store's first marker. That marker and all manifests before it are never deleted, so a

@@ -7,7 +7,7 @@
 //! | [`Insisting`] | a guard that makes requests retry through a short outage |
 //! | [`Copies`] | local copies of sealed files, which are read instead of the store |
 //! | [`ManifestChain`], [`Manifest`] | the list of chunks, and what each contains |
-//! | [`Summary`] | the statistics of a chunk's rows |
+//! | [`Summary`], [`SharedChunk`] | the statistics of a chunk's rows; a chunk as chains keep it in memory |
 //! | [`Epoch`] | a snapshot of the chain, which allows older manifests and dead chunks to be deleted |
 //! | [`ChunkId`] | the digest of a chunk's content |
 //! | [`Origin`], [`compare_log`] | whether a log is the one that was sealed into the store |
@@ -50,6 +50,7 @@ mod reach;
 mod remote_place;
 mod roles;
 mod salvage;
+mod shared_chunk;
 mod shared_runtime;
 mod store;
 mod summary;
@@ -71,6 +72,7 @@ pub use place::{Copies, Created, Dated, Place, ReadBack};
 pub use reach::Reach;
 pub use roles::{Role, is_relay, is_sealer, open_consumer, register, slowest_relay};
 pub use salvage::Salvage;
+pub use shared_chunk::SharedChunk;
 pub use shared_runtime::spawn_store_work;
 pub use store::{Checked, Store, missing_dir};
 pub use summary::{ColumnRange, Summary};

@@ -18,15 +18,15 @@ use crate::manifest::{
 };
 use crate::place::Created;
 use crate::store::Store;
-use crate::summary::Summary;
+use crate::summary::PackedSummary;
 
 /// The readable part of a chain that has missing or corrupt manifests or epochs.
 #[derive(Debug, Default)]
 pub struct Salvage {
     /// The live chunks, by the id of their first record (`first_transid`). If two overlap, the later manifest wins.
-    chunks: BTreeMap<u64, (Manifest, Option<Summary>)>,
+    chunks: BTreeMap<u64, (Manifest, Option<PackedSummary>)>,
     /// The chunks that later manifests have replaced, by their ids. A marker may bring them back.
-    replaced: BTreeMap<String, (Manifest, Option<Summary>)>,
+    replaced: BTreeMap<String, (Manifest, Option<PackedSummary>)>,
     /// The last sealed chunk: that with the highest record id, even if a marker has since dropped it.
     head: Option<Manifest>,
     /// The highest epoch number that any object mentions.
@@ -109,7 +109,7 @@ impl Salvage {
                     self.head = Some(Manifest::clone(&chunk));
                 }
                 self.epoch = self.epoch.max(split_epoch(&chunk.path).map_or(0, |(_, epoch)| epoch));
-                self.chunks.insert(chunk.first_transid, (*chunk, summary));
+                self.chunks.insert(chunk.first_transid, (*chunk, summary.map(PackedSummary::from)));
             }
         }
     }

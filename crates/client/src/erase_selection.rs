@@ -154,9 +154,10 @@ pub(crate) async fn by_condition(
 
 /// Returns the sorted ids of the rows that match both the user's `condition` and the generated `filter`.
 async fn select(client: &ApiClient, name: &str, condition: &str, filter: &str) -> CommandResult<RecordSet> {
-    // The condition is wrapped in CASE instead of parentheses, which a stray `)` in it could close.
-    let sql =
-        format!("SELECT _record FROM \"{name}\" WHERE {filter} AND CASE WHEN\n{condition}\nTHEN true END");
+    // CASE rejects a condition with a stray `)`, which could close the parentheses. Only those let the scan skip files.
+    let sql = format!(
+        "SELECT _record FROM \"{name}\" WHERE {filter} AND CASE WHEN\n{condition}\nTHEN true END AND (\n{condition}\n)"
+    );
     let mut records = RecordSetBuilder::default();
     // A response that fails ends with its reason, which is no id. So a parse error counts only if the query succeeds.
     let mut parse_error = None;

@@ -27,3 +27,14 @@ pub fn tune_allocator() {
         }
     }
 }
+
+/// Returns the allocator's free pages to the system. Call it after work that has freed many small objects between others that
+/// stay, because glibc by itself only shrinks the end of a heap.
+pub fn release_free_memory() {
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    {
+        // SAFETY: `malloc_trim` takes no pointers, and locks each heap itself.
+        #[expect(unsafe_code, reason = "neither std nor rustix has this call")]
+        let _has_released = unsafe { libc::malloc_trim(0) };
+    }
+}

@@ -34,7 +34,7 @@
 //! # Ok::<(), std::io::Error>(())
 //! ```
 
-pub use allocator::tune_allocator;
+pub use allocator::{release_free_memory, tune_allocator};
 pub use blocks::Blocks;
 pub use clock::{Clock, TimeSource, unix_ms, unix_time};
 pub use disk::{Disk, Entry, Kind, Space, Stat};

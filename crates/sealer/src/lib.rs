@@ -88,14 +88,16 @@ pub use {
 
 pub use chunk_store::{
     Checked, ChunkId, Created, Error, FileEntry, FileKind, Halt, Manifest, ManifestChain, Place, Problem,
-    Store, compare_log, is_sealer, object_store,
+    SharedChunk, Store, compare_log, is_sealer, object_store,
 };
 pub use files::scratch::Scratch;
 pub use files::work::WorkGuard;
 pub use iceberg::dataset::{Dataset, SealedTables};
 pub use iceberg::footers::{Footers, ReadFooters};
 pub use iceberg::listing::TableFile;
-pub use iceberg::static_files::{IcebergFiles, write_iceberg};
+pub use iceberg::published::{
+    IcebergFiles, has_foreign_iceberg, has_iceberg, latest_iceberg_metadata, write_iceberg,
+};
 pub use iceberg::table::{IcebergManifests, IcebergTable};
 pub use inference::{
     Declared, DropEffect, Drops, DryRun, Kind, PastDrop, Pin, RecordCells, Shape, ShapedColumn, WholeRecord,

@@ -227,7 +227,7 @@ async fn serve(
         listening.as_mut().await;
     }
     if result.is_ok() {
-        tokio::join!(write_handover(&server, stopped_at), listening);
+        tokio::join!(write_handover(&server, stopped_at), server.streams.publish_iceberg(), listening);
     }
 
     drop(timeout(CLOSE_TIMEOUT, run_on_supervisor(&supervisor, Supervisor::close)).await);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use sealer::{Error, Manifest, Store};
+use sealer::{Error, SharedChunk, Store};
 
 use crate::condition::{Condition, ConditionKind};
 
@@ -29,13 +29,14 @@ impl FileCheck {
         &mut self,
         store: &Store,
         is_directory: bool,
-        chunks: &[Manifest],
+        chunks: &[SharedChunk],
     ) -> Result<Vec<String>, Error> {
         let count = if is_directory { CHUNKS_PER_DIRECTORY_CHECK } else { 1 }.min(chunks.len());
-        let has_missing = |chunk: &&Manifest| self.missing.iter().any(|name| name.starts_with(&chunk.path));
+        let has_missing =
+            |chunk: &&SharedChunk| self.missing.iter().any(|name| name.starts_with(&chunk.path));
         let next = chunks.iter().cycle().skip(self.checked % chunks.len().max(1)).take(count);
         // The oldest chunk is always checked, because a bucket lifecycle rule would delete it first.
-        let due: Vec<&Manifest> =
+        let due: Vec<&SharedChunk> =
             chunks.iter().filter(has_missing).chain(chunks.first()).chain(next).collect();
         let mut missing = BTreeSet::new();
         for chunk in due {

@@ -56,7 +56,7 @@ pub use crate::stream::deletion::unreadable::UnreadableRecords;
 pub use base::Base;
 pub use base::segment::{Segment, SegmentRecords, TopicRecord};
 pub use base::store::check_base;
-pub use catalog::{Catalog, CatalogBucket, Namespace, OpenTable, path_in};
+pub use catalog::{Catalog, CatalogBucket, Namespace, OpenTable, path_in, without_alias};
 pub use condition::{Condition, ConditionKind};
 pub use error::{
     AmbiguousId, Completion, Damage, Error, Limit, MessageWithSource, NoStream, NotOwner, Superseded,

@@ -1,5 +1,6 @@
 """Trino reads the tables of a daemon. It is large and slow to start, so only `cargo xtask prove` runs these tests."""
 
+import concurrent.futures
 import contextlib
 import datetime
 import json
@@ -7,12 +8,15 @@ import os
 import pathlib
 import shutil
 import subprocess
+import threading
 import typing
 import urllib.request
 from collections.abc import Iterator
 
 import pytest
 
+import bucket_tables
+from daemons import Member, three_members  # noqa: F401 - a fixture
 from hold import environment, number_of, until
 from own_network import network  # noqa: F401 - a fixture
 from servers import free_port
@@ -23,15 +27,13 @@ from streaming import Streaming, streaming  # noqa: F401 - a fixture
 ROUNDS = number_of("LOGHOLD_TRINO_ROUNDS", 0)
 __test__ = ROUNDS > 0
 
-SERVER = """coordinator=true
-node-scheduler.include-coordinator=true
-node.environment=test
+SERVER = """node.environment=test
 node.internal-address=127.0.0.1
 plugin.dir={place}/plugin
 catalog.config-dir={place}/catalog
 http-server.http.port={port}
 http-server.log.enabled=false
-discovery.uri=http://127.0.0.1:{port}
+discovery.uri=http://127.0.0.1:{coordinator}
 """
 
 # These are the settings that the manual shows.
@@ -45,6 +47,21 @@ s3.region=us-east-1
 s3.aws-access-key=local
 s3.aws-secret-key=local
 """
+BUCKET_CATALOG = """connector.name=iceberg
+iceberg.catalog.type=rest
+iceberg.rest-catalog.uri=http://127.0.0.1:{port}
+iceberg.rest-catalog.warehouse=bucket
+fs.native-s3.enabled=true
+s3.endpoint={AWS_ENDPOINT}
+s3.path-style-access=true
+s3.region={AWS_REGION}
+s3.aws-access-key={AWS_ACCESS_KEY_ID}
+s3.aws-secret-key={AWS_SECRET_ACCESS_KEY}
+"""
+
+ALONE = "coordinator=true\nnode-scheduler.include-coordinator=true\n"
+COORDINATOR = "coordinator=true\nnode-scheduler.include-coordinator=false\n"
+WORKER = "coordinator=false\n"
 
 
 class Refused(Exception):
@@ -52,16 +69,17 @@ class Refused(Exception):
 
 
 class Trino:
-    """A server with the catalog `lh`."""
+    """A server with these catalogs. A worker needs the port of its coordinator."""
 
-    def __init__(self, place: pathlib.Path, address: str) -> None:
+    def __init__(self, place: pathlib.Path, catalogs: dict[str, str], role: str, coordinator: int | None) -> None:
         prefix = pathlib.Path(shutil.which("trino-server") or "trino-server is not on PATH").parents[1]
         home, self.port = prefix / "opt/trino-server", free_port()
         for folder in ("catalog", "plugin"):
             (place / folder).mkdir(parents=True)
         (place / "plugin/iceberg").symlink_to(home / "plugin/iceberg")
-        (place / "catalog/lh.properties").write_text(CATALOG.format(address=address))
-        (place / "config.properties").write_text(SERVER.format(place=place, port=self.port))
+        for name, properties in catalogs.items():
+            (place / f"catalog/{name}.properties").write_text(properties)
+        (place / "config.properties").write_text(role + SERVER.format(place=place, port=self.port, coordinator=coordinator or self.port))
         options = ["-Xmx2G", "-XX:+UseG1GC", "-XX:TieredStopAtLevel=1", "-Djdk.attach.allowAttachSelf=true", f"-Dconfig={place}/config.properties"]
         words = [str(prefix / "bin/java"), *options, "-cp", f"{home}/lib/*", "io.trino.server.TrinoServer"]
         self.said = place / "said"
@@ -89,14 +107,18 @@ class Trino:
 
 
 @contextlib.contextmanager
-def started(place: pathlib.Path, address: str) -> Iterator[Trino]:
-    server = Trino(place / "trino", address)
+def node(place: pathlib.Path, catalogs: dict[str, str], role: str = ALONE, coordinator: int | None = None) -> Iterator[Trino]:
+    server = Trino(place, catalogs, role, coordinator)
     try:
         until(server.has_started, "Trino has started", 600)
         yield server
     finally:
         server.process.kill()
         server.process.wait()
+
+
+def started(place: pathlib.Path, address: str) -> contextlib.AbstractContextManager[Trino]:
+    return node(place / "trino", {"lh": CATALOG.format(address=address)})
 
 
 @pytest.fixture
@@ -146,3 +168,35 @@ def test_trino_reads_the_older_files_of_a_stream_after_nested_columns_have_widen
         for column in ("v", "box.v", "vs[1]", "boxes[1].v"):
             assert trino.sql(f"SELECT {column} FROM lh.default.t ORDER BY _record") == [[-3], [11], [10.5]]
             assert trino.sql(f"SELECT _record FROM lh.default.t WHERE {column} > 10.25 ORDER BY 1") == [[2], [3]]
+
+
+def test_a_cluster_reads_the_bucket_and_finishes_a_scan_during_which_the_server_is_killed(members: list[Member], place: pathlib.Path) -> None:
+    # Trino reaches the bucket through the third member's proxy, which can hold its requests.
+    way = members[2].way
+    access = way.minio.variables() | {"AWS_ENDPOINT": way.endpoint}
+    catalogs = {member.place.name: BUCKET_CATALOG.format(port=member.engines, **access) for member in members[:2]}
+    with contextlib.ExitStack() as stack:
+        trino = stack.enter_context(node(place / "coordinator", catalogs, COORDINATOR))
+        for name in ("first", "second"):
+            stack.enter_context(node(place / name, catalogs, WORKER, trino.port))
+        until(lambda: trino.sql("SELECT count(*) FROM system.runtime.nodes WHERE NOT coordinator") == [[2]], "the workers have joined", 120)
+
+        for stage, owner in bucket_tables.stages(members):
+            query = f"SELECT _record, n, v, code FROM {owner.place.name}.default.a ORDER BY _record"
+            expected = [list(row.values()) for row in bucket_tables.rows(owner)]
+            assert trino.sql(query) == expected, stage
+
+        reading, killed = threading.Event(), threading.Event()
+
+        def hold_data_files(_: str, path: str) -> None:
+            if path.endswith(".parquet"):
+                reading.set()
+                killed.wait(60)
+
+        way.fault = hold_data_files
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            scan = pool.submit(trino.sql, query)
+            assert reading.wait(60)
+            owner.kill()
+            killed.set()
+            assert scan.result() == expected

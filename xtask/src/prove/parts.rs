@@ -355,7 +355,7 @@ pub(super) const LONG: &[Part] = &[
     },
     Part {
         name: "tables in Trino",
-        minutes: 10,
+        minutes: 15,
         needs: &[Gate::Trino],
         tests: Tests::External("iceberg/test_trino.py"),
         variables: &[("LOGHOLD_TRINO_ROUNDS", "30")],

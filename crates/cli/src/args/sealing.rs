@@ -202,9 +202,11 @@ pub enum StoreCommand {
     },
     /// Compact small chunks once; the replaced chunks are deleted only if the plan has an `[upkeep]` section
     Compact(CompactArguments),
-    /// Write Iceberg metadata into the store, for engines that cannot reach `loghold serve`
+    /// Turn on an Iceberg table in the store, which engines read without `loghold serve`
     Iceberg {
-        #[arg(help = "The store, as for `check`. Run the command again after new chunks are sealed")]
+        #[arg(
+            help = "The store, as for `check`. Its server keeps the table current; without one, run the command again"
+        )]
         #[arg(value_name = "URL", value_parser = parse_store)]
         url: url::Url,
     },

@@ -169,6 +169,9 @@ pub struct ServeArguments {
     #[arg(help = "The PostgreSQL listen address for read-only SQL, such as 5433 [default: off]")]
     #[arg(long, value_name = "ADDRESS", env = "LOGHOLD_POSTGRES", value_parser = parse_postgres)]
     pub postgres: Option<ListenAddress>,
+    /// Keep every table in the store as an Iceberg table, which engines read without the server
+    #[arg(help_heading = ADVANCED_HEADING, long)]
+    pub store_iceberg: bool,
     /// Delete a Kafka consumer group after it has been empty for this long [default: 7d]
     #[arg(help_heading = ADVANCED_HEADING, long, value_name = "TIME", value_parser = parse_age)]
     pub group_expiry: Option<Duration>,
@@ -302,6 +305,7 @@ impl ServeArguments {
             group_expiry: self.group_expiry.unwrap_or_else(|| stream_default("group-expiry", parse_age)),
             streams_max: self.streams_max.unwrap_or_else(|| stream_default("streams-max", str::parse)),
             keep_free: global.keep_free.unwrap_or(0),
+            publishes_iceberg: self.store_iceberg,
         }
     }
 }

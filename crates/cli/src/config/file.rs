@@ -20,6 +20,7 @@ pub(super) const UNNAMED_ALERT: &str = "each alert needs a table with its name, 
 /// The top-level keys of the config file.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
+#[expect(clippy::struct_excessive_bools, reason = "each is a key of the file")]
 pub(super) struct ConfigFile {
     pub(super) dir: Option<RawSetting>,
     pub(super) store: Option<RawSetting>,
@@ -36,6 +37,7 @@ pub(super) struct ConfigFile {
     pub(super) kafka_accept_replicas: bool,
     pub(super) schema_registry: Option<RawSetting>,
     pub(super) postgres: Option<RawSetting>,
+    pub(super) store_iceberg: bool,
     pub(super) group_expiry: Option<RawSetting>,
     pub(super) streams_max: Option<RawSetting>,
     pub(super) memory: Option<RawSetting>,

@@ -151,6 +151,7 @@ fn merge_file(
     overlay.set_flag("kafka-accept-replicas", &mut serve.kafka_accept_replicas, file.kafka_accept_replicas);
     overlay.set("schema-registry", &mut serve.schema_registry, file.schema_registry, parse_endpoint)?;
     overlay.set("postgres", &mut serve.postgres, file.postgres, parse_postgres)?;
+    overlay.set_flag("store-iceberg", &mut serve.store_iceberg, file.store_iceberg);
     overlay.set("group-expiry", &mut serve.group_expiry, file.group_expiry, parse_age)?;
     overlay.set("streams-max", &mut serve.streams_max, file.streams_max, str::parse::<usize>)?;
     overlay.set("memory", &mut serve.memory, file.memory, parse_memory)?;

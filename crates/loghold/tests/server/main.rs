@@ -60,6 +60,7 @@ mod settings;
 mod shared_work;
 mod sql;
 mod status;
+mod store_iceberg;
 mod top_rows;
 mod upgrade;
 mod views;

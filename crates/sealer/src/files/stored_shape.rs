@@ -10,7 +10,7 @@ use std::collections::HashMap;
 
 use arrow_schema::SchemaRef;
 use bytes::Bytes;
-use chunk_store::{Error, Manifest, ManifestChain, Store};
+use chunk_store::{Error, Manifest, ManifestChain, SharedChunk, Store};
 use rtrans::{Record, RecordRef};
 
 use crate::files::parquet_file::{EncodedFile, Encoder, is_wide, read_error, reader_of_shape};
@@ -233,7 +233,7 @@ fn shape_file(generation: u32) -> String {
 
 /// Returns the generation of a chunk. `None` if its columns come from a plan.
 pub(crate) fn generation(chunk: &Manifest) -> Option<u32> {
-    chunk.files.keys().find_map(|name| name.strip_prefix("_shape-")?.strip_suffix(".json")?.parse().ok())
+    chunk.generation()
 }
 
 /// Returns the names of a chunk's Parquet files.
@@ -245,8 +245,7 @@ pub(crate) fn tables_of(chunk: &Manifest) -> impl Iterator<Item = &String> {
 /// because readers still need the replaced chunks.
 pub(crate) fn is_pin_under_way(chain: &ManifestChain) -> bool {
     let visible_generation = chain.last_live().and_then(generation);
-    visible_generation.is_some()
-        && chain.live().into_iter().any(|chunk| generation(chunk) > visible_generation)
+    visible_generation.is_some() && chain.live_chunks().any(|chunk| chunk.generation() > visible_generation)
 }
 
 /// Returns the chunks that readers see. These are the live chunks, except during a pin's rewrite. That replaces the
@@ -254,14 +253,15 @@ pub(crate) fn is_pin_under_way(chain: &ManifestChain) -> bool {
 ///
 /// # Errors
 /// If the table [is torn](is_torn).
-pub(crate) fn visible_chunks(chain: &ManifestChain) -> Result<Vec<&Manifest>, Error> {
+pub(crate) fn visible_chunks(chain: &ManifestChain) -> Result<Vec<&SharedChunk>, Error> {
     let visible_generation = chain.last_live().and_then(generation);
     let visible = if is_pin_under_way(chain) {
-        trace_rewrite(chain).map(|chunks| chunks.visible)
+        trace_rewrite(chain)
+            .and_then(|chunks| chunks.visible.into_iter().map(|chunk| chain.shared(chunk)).collect())
     } else {
-        Some(chain.live())
+        Some(chain.live_chunks().collect::<Vec<_>>())
     };
-    visible.filter(|visible| visible.iter().all(|chunk| generation(chunk) == visible_generation)).ok_or_else(|| {
+    visible.filter(|visible| visible.iter().all(|chunk| chunk.generation() == visible_generation)).ok_or_else(|| {
         let what = "a data loss has left chunks from both before and after a pin, and the table's sealer must rebuild \
              their rows";
         Error::Store { what: what.to_owned(), is_transient: true }
@@ -294,7 +294,7 @@ fn trace_rewrite(chain: &ManifestChain) -> Option<RewriteChunks<'_>> {
     let visible_generation = chain.last_live().and_then(generation);
     // If a chunk was published twice, its first manifest counts, so that the search only moves backwards and ends.
     let by_id: HashMap<&String, &Manifest> =
-        chain.manifests().iter().rev().map(|chunk| (&chunk.chunk, chunk)).collect();
+        chain.chunks().iter().rev().map(|chunk| (&chunk.chunk, chunk.manifest())).collect();
 
     let mut visible = Vec::new();
     let mut created = Vec::new();

@@ -1,5 +1,10 @@
 //! A minimal Avro writer for Iceberg's manifests: integers, strings, bytes, arrays and nullable fields.
 
+use std::io::Write;
+
+use flate2::Compression;
+use flate2::write::DeflateEncoder;
+
 /// A buffer of records in Avro's binary encoding, which the caller writes field by field.
 #[derive(Debug, Default)]
 pub(crate) struct AvroWriter {
@@ -48,6 +53,14 @@ impl AvroWriter {
         }
         // An array is a sequence of blocks, and ends with an empty one.
         self.number(0);
+    }
+
+    /// Like [`AvroWriter::file`], with the codec `deflate`, which every reader has.
+    pub(crate) fn compressed_file(self, schema: &str, metadata: &[(&str, &str)], count: u64) -> Vec<u8> {
+        let mut encoder = DeflateEncoder::new(Vec::new(), Compression::fast());
+        let bytes =
+            encoder.write_all(&self.bytes).and_then(|()| encoder.finish()).expect("a vector takes all bytes");
+        AvroWriter { bytes }.file(schema, &[metadata, &[("avro.codec", "deflate")]].concat(), count)
     }
 
     /// Returns an Avro container file that has the `count` written records in one block.

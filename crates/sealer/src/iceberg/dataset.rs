@@ -4,12 +4,11 @@
 //! its snapshots. A column's *range* is its minimum and maximum in one file.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
 use std::panic::{RefUnwindSafe, UnwindSafe};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 
-use chunk_store::{ColumnRange, Error, Manifest, ManifestChain, Origin, Store, Summary};
+use chunk_store::{Error, Manifest, ManifestChain, Origin, SharedChunk, Store};
 use host::Clock;
 
 use crate::files::field_ids::{FieldIds, TableColumn, TableColumns};
@@ -29,9 +28,9 @@ pub struct Dataset {
     /// The inferred schema after the last record, if the table has one. Such a dataset has no other table.
     pub(crate) stored_shape: Option<StoredShape>,
     /// The sealed chunks, ordered by their blocks.
-    pub(crate) chunks: Arc<Vec<Manifest>>,
-    /// The statistics of the chunks, by chunk directory.
-    pub(crate) summaries: Arc<HashMap<String, Arc<Summary>>>,
+    pub(crate) chunks: Arc<Vec<SharedChunk>>,
+    /// Their manifests as one slice, once a caller has asked for that.
+    pub(crate) copies: Arc<OnceLock<Vec<Manifest>>>,
     /// The unsealed records in order, as if they were chunks.
     pub(crate) head: Vec<Arc<PartFiles>>,
     /// The number of the last sealed record, or 0. Its row may have expired, or be erased.
@@ -78,7 +77,7 @@ impl Dataset {
 
     /// Returns the size of the files of its chunks.
     pub fn sealed_bytes(&self) -> u64 {
-        self.chunks.iter().map(Manifest::bytes).sum()
+        self.chunks.iter().map(SharedChunk::bytes).sum()
     }
 
     /// Returns the name of each table's file.
@@ -98,9 +97,10 @@ impl Dataset {
         Some(TableColumn::scalars_of(&stored_shape.shape.table_fields()).into())
     }
 
-    /// Returns the ranges of the columns in a file, if its manifest has them.
-    pub(crate) fn ranges(&self, chunk: &Manifest, file: &str) -> Option<&[ColumnRange]> {
-        self.summaries.get(&chunk.path)?.ranges.get(file).map(Vec::as_slice)
+    /// Returns a chunk with its statistics, if it is one of the dataset's sealed ones.
+    pub(crate) fn shared(&self, chunk: &Manifest) -> Option<&SharedChunk> {
+        let index = self.chunks.partition_point(|earlier| earlier.first_transid < chunk.first_transid);
+        self.chunks.get(index).filter(|known| known.path == chunk.path)
     }
 
     /// Returns the number of its last record, or 0. The row may have expired, or be erased.
@@ -120,7 +120,16 @@ impl Dataset {
 
     /// Returns the sealed chunks in order.
     pub fn chunks(&self) -> &[Manifest] {
+        self.copies.get_or_init(|| self.sealed_manifests().cloned().collect())
+    }
+
+    /// Like [`Dataset::chunks`], which has to copy them at its first call.
+    pub fn shared_chunks(&self) -> &[SharedChunk] {
         &self.chunks
+    }
+
+    pub(crate) fn sealed_manifests(&self) -> impl DoubleEndedIterator<Item = &Manifest> {
+        self.chunks.iter().map(SharedChunk::manifest)
     }
 
     /// Returns the number of rows in a table.
@@ -139,7 +148,7 @@ impl Dataset {
 
     /// Returns the chunks, and then the parts of the head.
     pub(crate) fn manifests(&self) -> impl DoubleEndedIterator<Item = &Manifest> {
-        self.chunks.iter().chain(self.head.iter().map(|part| &part.manifest))
+        self.sealed_manifests().chain(self.head.iter().map(|part| &part.manifest))
     }
 }
 
@@ -209,13 +218,10 @@ impl SealedTables {
                 .insert(known_ids.refreshed(chain).map_err(|error| unless_removed(chain, error))?);
 
             let chunks = visible_chunks(chain)?;
-            let summary_entry =
-                |chunk: &&Manifest| Some((chunk.path.clone(), Arc::clone(chain.summary(chunk)?)));
             self.last_snapshot = Dataset {
                 name: chain.last().map(|last| last.dataset.as_str().into()),
                 tables: Arc::new(field_ids.tables.clone()),
                 stored_shape: field_ids.stored_shape.clone(),
-                summaries: Arc::new(chunks.iter().filter_map(summary_entry).collect()),
                 chunks: Arc::new(chunks.into_iter().cloned().collect()),
                 sealed: chain.head().map_or(0, |head| head.last_transid),
                 sequence: chain.next_sequence(),

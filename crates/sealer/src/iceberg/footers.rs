@@ -4,7 +4,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use chunk_store::{ColumnRange, Error, Manifest, Store};
+use chunk_store::{ColumnRange, Error, Manifest, SharedChunk, Store};
 
 use crate::files::parquet_file::footer;
 use crate::files::ranges::{column_ranges, numbered_columns};
@@ -22,7 +22,7 @@ pub struct Footers {
     /// Increases with each [`Footers::add`], so that cached Iceberg manifests are generated again.
     pub(crate) version: u64,
     /// The chunks of the last dataset that was passed to [`Footers::finish`]. None of their footers is missing.
-    complete_for: Option<Arc<Vec<Manifest>>>,
+    complete_for: Option<Arc<Vec<SharedChunk>>>,
 }
 
 /// Footers that were just read, by the paths of their chunks.
@@ -30,9 +30,31 @@ pub struct Footers {
 pub struct ReadFooters(Vec<(String, Vec<ColumnRange>)>);
 
 impl Footers {
-    /// Returns the ranges for a chunk's file; `None` if its footer was not read.
-    pub(crate) fn of(&self, chunk: &Manifest) -> Option<&[ColumnRange]> {
-        self.ranges.get(&chunk.path).map(Vec::as_slice)
+    /// Returns the ranges of the wanted columns in a file, from its chunk's manifest or else from its footer. `None` if
+    /// they are unknown.
+    pub(crate) fn ranges(
+        &self,
+        dataset: &Dataset,
+        chunk: &Manifest,
+        file: &str,
+        is_wanted: impl Fn(u32) -> bool,
+    ) -> Option<Vec<ColumnRange>> {
+        dataset.shared(chunk).and_then(|shared| shared.ranges(file, &is_wanted)).or_else(|| {
+            Some(
+                self.ranges
+                    .get(&chunk.path)?
+                    .iter()
+                    .filter(|range| is_wanted(range.column))
+                    .cloned()
+                    .collect(),
+            )
+        })
+    }
+
+    /// Likewise, returns the number of all its ranges.
+    pub(crate) fn range_count(&self, dataset: &Dataset, chunk: &Manifest, file: &str) -> Option<usize> {
+        let in_manifest = dataset.shared(chunk).and_then(|shared| shared.range_count(file));
+        in_manifest.or_else(|| self.ranges.get(&chunk.path).map(Vec::len))
     }
 
     /// Returns the chunks whose footers are still to be read, as indices into the dataset, the newest first.
@@ -41,10 +63,10 @@ impl Footers {
             return Vec::new();
         }
         let file = format!("{table}.parquet");
-        let is_missing = |chunk: &Manifest| {
+        let is_missing = |chunk: &SharedChunk| {
             chunk.files.get(&file).is_some_and(|entry| entry.rows > 0)
                 && !self.ranges.contains_key(&chunk.path)
-                && dataset.ranges(chunk, &file).is_none()
+                && chunk.range_count(&file).is_none()
         };
         let chunks = dataset.chunks.iter().enumerate().rev();
         chunks.filter(|(_, chunk)| is_missing(chunk)).map(|(index, _)| index).take(FILES_MAX).collect()

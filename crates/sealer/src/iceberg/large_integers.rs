@@ -46,13 +46,13 @@ impl Dataset {
         let file = format!("{table}.parquet");
         // A file without any ranges proves nothing. In a file with ranges, a column without one has no values, so it
         // fits.
-        let fits =
-            |ranges: &[ColumnRange]| !ranges.is_empty() && !wide_columns(ranges).any(|id| id == column);
-        let fits_in_chunk = |chunk: &Manifest| {
-            chunk.files.get(&file).is_none_or(|entry| entry.rows == 0)
-                || self.ranges(chunk, &file).or_else(|| footers.of(chunk)).is_some_and(fits)
+        let fits = |chunk: &Manifest| {
+            let ranges = footers.ranges(self, chunk, &file, |id| id == column).unwrap_or_default();
+            footers.range_count(self, chunk, &file) > Some(0) && wide_columns(&ranges).next().is_none()
         };
-        self.chunks.iter().all(fits_in_chunk)
+        let fits_in_chunk =
+            |chunk: &Manifest| chunk.files.get(&file).is_none_or(|entry| entry.rows == 0) || fits(chunk);
+        self.sealed_manifests().all(fits_in_chunk)
             && self.head.iter().all(|part| !part.wide_columns.contains(&column))
     }
 }

@@ -37,19 +37,17 @@ impl Dataset {
         let file = format!("{table}.parquet");
         let to_table_file = |chunk: &Manifest| {
             let entry = chunk.files.get(&file).filter(|entry| entry.rows > 0)?;
-            let record_range = self.shape().map(|_| range_of_records(chunk));
-            let known_ranges =
-                self.ranges(chunk, &file).or_else(|| footers.of(chunk)).unwrap_or(record_range.as_slice());
+            let ranges =
+                footers.ranges(self, chunk, &file, |id| columns.contains(&id)).unwrap_or_else(|| {
+                    let record_range = self.shape().map(|_| range_of_records(chunk));
+                    record_range.into_iter().filter(|range| columns.contains(&range.column)).collect()
+                });
             Some(TableFile {
                 name: chunk.object_name(&file),
                 chunk: chunk.chunk.clone(),
                 bytes: entry.bytes,
                 rows: entry.rows,
-                ranges: known_ranges
-                    .iter()
-                    .filter(|range| columns.contains(&range.column))
-                    .cloned()
-                    .collect(),
+                ranges,
             })
         };
         self.manifests().filter_map(to_table_file).collect()

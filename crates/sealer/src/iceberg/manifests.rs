@@ -17,12 +17,39 @@ use crate::iceberg::footers::Footers;
 use crate::iceberg::schema::Schema;
 use crate::inference::RECORD;
 
-/// An Iceberg manifest. It names no snapshot, so all snapshots with these files share its bytes.
+/// An Iceberg manifest.
 #[derive(Clone, Debug)]
 pub(crate) struct EncodedManifest {
     /// The result of [`ManifestWriter::digest`], which identifies the content.
     pub(crate) digest: String,
     pub(crate) bytes: Bytes,
+    pub(crate) files: u64,
+    pub(crate) rows: u64,
+}
+
+/// What a manifest says about the snapshots that have added its files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Provenance {
+    /// Nothing. They are added, and inherit the snapshot from the manifest list.
+    Inherited,
+    /// Each file has the sequence number of its chunk plus `offset`, and names the snapshot with that number, or `snapshot_min`.
+    Existing { offset: u64, snapshot_min: u64 },
+    /// They have those sequence numbers too, and are added by `snapshot`.
+    Added { offset: u64, snapshot: u64 },
+}
+
+/// An entry of a manifest list.
+#[derive(Clone, Debug)]
+pub(crate) struct ListedManifest {
+    pub(crate) url: String,
+    pub(crate) bytes: u64,
+    /// The snapshot that has added it, with its sequence number.
+    pub(crate) snapshot: i64,
+    pub(crate) sequence: u64,
+    /// The lowest sequence number of its files.
+    pub(crate) sequence_min: u64,
+    /// Whether its files count as added by that snapshot, or as existing.
+    pub(crate) is_added: bool,
     pub(crate) files: u64,
     pub(crate) rows: u64,
 }
@@ -47,20 +74,26 @@ impl ManifestWriter<'_> {
             hasher.update(&(part.len() as u64).to_le_bytes()).update(part.as_bytes());
         }
         for chunk in chunks {
-            let has_ranges = self.known_ranges(chunk).is_some();
+            let has_ranges = self.footers.range_count(self.dataset, chunk, self.file).is_some();
             hasher.update(chunk.path.as_bytes()).update(chunk.chunk.as_bytes()).update(&[has_ranges.into()]);
         }
         hasher.finalize().to_hex().chars().take(32).collect()
     }
 
     /// Encodes the manifest that lists the table's non-empty files in these chunks.
-    pub(crate) fn manifest(&self, chunks: &[&Manifest], digest: String) -> EncodedManifest {
+    pub(crate) fn manifest(
+        &self,
+        chunks: &[&Manifest],
+        digest: String,
+        provenance: Provenance,
+    ) -> EncodedManifest {
         let mut entries = AvroWriter::default();
         let mut files = 0;
         let mut rows = 0;
         for chunk in chunks {
             if let Some(entry) = chunk.files.get(self.file).filter(|entry| entry.rows > 0) {
-                self.write_entry(&mut entries, chunk, entry);
+                write_provenance(&mut entries, chunk, provenance);
+                self.write_data_file(&mut entries, chunk, entry);
                 files += 1;
                 rows += entry.rows;
             }
@@ -76,16 +109,15 @@ impl ManifestWriter<'_> {
             ("format-version", "2"),
             ("content", "data"),
         ];
-        EncodedManifest { digest, bytes: entries.file(ENTRY_SCHEMA, &metadata, files).into(), files, rows }
+        // The others are made for a waiting query, and stay on this machine.
+        let is_stored = provenance != Provenance::Inherited;
+        let encode = if is_stored { AvroWriter::compressed_file } else { AvroWriter::file };
+        EncodedManifest { digest, bytes: encode(entries, ENTRY_SCHEMA, &metadata, files).into(), files, rows }
     }
 
-    /// Writes the `manifest_entry` of one data file, in the field order of [`ENTRY_SCHEMA`].
-    fn write_entry(&self, entries: &mut AvroWriter, chunk: &Manifest, entry: &FileEntry) {
-        const ADDED: i64 = 1;
+    /// Writes the `data_file` of an entry, in the field order of [`ENTRY_SCHEMA`].
+    fn write_data_file(&self, entries: &mut AvroWriter, chunk: &Manifest, entry: &FileEntry) {
         const DATA: i64 = 0;
-        entries.number(ADDED);
-        // The snapshot id and both sequence numbers are null, so the entry inherits them from the manifest list.
-        (0..3).for_each(|_| entries.none());
         entries.number(DATA);
         entries.bytes(format!("{}/{}", self.location, chunk.object_name(self.file)).as_bytes());
         entries.bytes(b"PARQUET");
@@ -109,19 +141,17 @@ impl ManifestWriter<'_> {
         write_map(&ranges, &|entries, range| entries.bytes(&range.greatest)); // upper_bounds
     }
 
-    /// Returns a file's ranges from its chunk's manifest, or else from its cached footer.
-    fn known_ranges(&self, chunk: &Manifest) -> Option<&[ColumnRange]> {
-        self.dataset.ranges(chunk, self.file).or_else(|| self.footers.of(chunk))
-    }
-
     /// Returns the ranges of a file's columns. If they are unknown, returns only the ranges of block and record
     /// numbers, from the chunk's manifest.
     fn column_ranges(&self, chunk: &Manifest) -> Vec<ColumnRange> {
-        if let Some(ranges) = self.known_ranges(chunk).filter(|ranges| !ranges.is_empty()) {
+        if self.footers.range_count(self.dataset, chunk, self.file) > Some(0) {
             // Leave out the columns that the table does not show: twins (hidden double columns), and `long` columns
             // that have since been widened.
             let visible_ids: HashSet<u32> = self.columns.iter().map(|column| column.id).collect();
-            return ranges.iter().filter(|range| visible_ids.contains(&range.column)).cloned().collect();
+            return self
+                .footers
+                .ranges(self.dataset, chunk, self.file, |id| visible_ids.contains(&id))
+                .unwrap_or_default();
         }
 
         let record_range = (chunk.first_transid, chunk.last_transid);
@@ -140,35 +170,85 @@ impl ManifestWriter<'_> {
     }
 }
 
-/// Encodes a snapshot's manifest list from manifests with their URLs. All of them count as added by this snapshot.
+/// The low bits of a stored snapshot's id, which follow from its chunks. After a restore, a sequence number may be used
+/// again, and an incremental reader must not take the new snapshot for the one that it has read.
+const DIGEST_BITS: u32 = 24;
+
+/// Returns the id of the snapshot in a store that adds these chunks. Ids grow with the sequence number.
+pub(crate) fn snapshot_id<'a>(sequence: u64, chunks: impl IntoIterator<Item = &'a Manifest>) -> u64 {
+    let mut hasher = Hasher::new();
+    for chunk in chunks {
+        hasher
+            .update(chunk.chunk.as_bytes())
+            .update(chunk.previous.as_deref().unwrap_or_default().as_bytes());
+    }
+    let digest = hasher.finalize().as_bytes().first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes));
+    (sequence << DIGEST_BITS) | (digest >> (u64::BITS - DIGEST_BITS))
+}
+
+pub(crate) fn sequence_of(snapshot_id: u64) -> u64 {
+    snapshot_id >> DIGEST_BITS
+}
+
+/// Writes the status of an entry, its snapshot id, and its two sequence numbers.
+fn write_provenance(entries: &mut AvroWriter, chunk: &Manifest, provenance: Provenance) {
+    const EXISTING: i64 = 0;
+    const ADDED: i64 = 1;
+    let (status, numbers) = match provenance {
+        Provenance::Inherited => (ADDED, None),
+        Provenance::Existing { offset, snapshot_min } => {
+            let sequence = chunk.sequence + offset;
+            (EXISTING, Some([snapshot_id(sequence, [chunk]).max(snapshot_min), sequence, sequence]))
+        }
+        Provenance::Added { offset, snapshot } => {
+            (ADDED, Some([snapshot, chunk.sequence + offset, sequence_of(snapshot)]))
+        }
+    };
+    entries.number(status);
+    match numbers {
+        None => (0..3).for_each(|_| entries.none()),
+        Some(numbers) => {
+            for number in numbers {
+                entries.some();
+                entries.count(number);
+            }
+        }
+    }
+}
+
+/// Encodes a snapshot's manifest list.
 pub(crate) fn manifest_list(
-    manifests: &[(String, &EncodedManifest)],
+    manifests: &[ListedManifest],
     snapshot: i64,
+    parent: Option<i64>,
     sequence: u64,
 ) -> Vec<u8> {
     let mut list = AvroWriter::default();
-    for (url, manifest) in manifests {
-        list.bytes(url.as_bytes());
-        list.count(manifest.bytes.len() as u64);
+    for manifest in manifests {
+        list.bytes(manifest.url.as_bytes());
+        list.count(manifest.bytes);
         // The partition spec, and the content type for data.
         list.number(0);
         list.number(0);
-        list.count(sequence);
-        list.count(sequence);
-        list.number(snapshot);
+        list.count(manifest.sequence);
+        list.count(manifest.sequence_min);
+        list.number(manifest.snapshot);
         // The number of files that were added, that existed and that were deleted, then the same for rows.
-        for count in [manifest.files, 0, 0, manifest.rows, 0, 0] {
-            list.count(count);
+        for count in [manifest.files, manifest.rows] {
+            for count in if manifest.is_added { [count, 0, 0] } else { [0, count, 0] } {
+                list.count(count);
+            }
         }
         // No partitions.
         list.number(0);
     }
 
     let snapshot = snapshot.to_string();
+    let parent = parent.map_or_else(|| "null".to_owned(), |parent| parent.to_string());
     let sequence = sequence.to_string();
     let metadata = [
         ("snapshot-id", snapshot.as_str()),
-        ("parent-snapshot-id", "null"),
+        ("parent-snapshot-id", &parent),
         ("sequence-number", &sequence),
         ("format-version", "2"),
     ];

@@ -6,6 +6,6 @@ pub(crate) mod footers;
 pub(crate) mod large_integers;
 pub(crate) mod listing;
 pub(crate) mod manifests;
+pub(crate) mod published;
 pub(crate) mod schema;
-pub(crate) mod static_files;
 pub(crate) mod table;

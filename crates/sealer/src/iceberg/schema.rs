@@ -7,12 +7,15 @@ use serde_json::{Value, json};
 use crate::files::field_ids::{TableColumn, type_name};
 use crate::inference::{Shape, id_of};
 
+/// Above the ids of all placeholders. A column gives its placeholder up for a lower id, and `last-column-id` must not fall.
+const PLACEHOLDER_IDS_END: u32 = 1 << 25;
+
 /// An Iceberg schema, as it appears in the table metadata.
 #[derive(Debug)]
 pub(crate) struct Schema {
     /// The schema id, which changes when the columns do.
     pub(crate) id: u32,
-    /// The highest field id.
+    /// No field has a higher id, now or in an earlier schema.
     pub(crate) last_column: u32,
     pub(crate) json: Value,
     /// Iceberg's name mapping from column names to field ids, for files of the first releases, which contain no ids.
@@ -45,7 +48,12 @@ impl Schema {
         let shape = shape.with_unused_pins();
         let json =
             json!({"type": "struct", "schema-id": shape.version(), "fields": fields(&shape.table_fields())});
-        Schema { id: shape.version(), last_column: shape.last_field_id(), json, name_mapping: None }
+        Schema {
+            id: shape.version(),
+            last_column: shape.last_field_id().max(PLACEHOLDER_IDS_END),
+            json,
+            name_mapping: None,
+        }
     }
 }
 

@@ -3,8 +3,9 @@
 //! The metadata is derived anew for each snapshot, from the store's manifest chain and the log alone. Object names
 //! depend on their content, so an object never changes, and engines can cache it.
 //!
-//! The table has no history. Its one real snapshot has no parent and adds all files, so an incremental scan from the
-//! beginning has all rows. An incremental scan from an earlier snapshot fails, and so does time travel.
+//! The table has no history, so time travel fails, and so does an incremental scan from a snapshot that was current
+//! earlier. Engines cache, by a manifest's name, which snapshot added it. So each manifest of sealed files is added by an
+//! ancestor snapshot of its own, which stays the same for as long as the manifests up to it do.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -13,13 +14,15 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
-use chunk_store::Manifest;
+use chunk_store::{Manifest, SharedChunk};
 use serde_json::{Value, json};
 
 use crate::files::field_ids::TableColumn;
 use crate::iceberg::dataset::Dataset;
 use crate::iceberg::footers::Footers;
-use crate::iceberg::manifests::{EncodedManifest, ManifestWriter, manifest_list, placeholder_list};
+use crate::iceberg::manifests::{
+    EncodedManifest, ListedManifest, ManifestWriter, Provenance, manifest_list, placeholder_list,
+};
 use crate::iceberg::schema::Schema;
 
 /// How many chunks share an Iceberg manifest: groups of 4,096 as far as possible, then groups of 256, then the rest.
@@ -65,6 +68,9 @@ pub struct IcebergManifests {
     /// The column ranges (minimum and maximum) that were read from Parquet footers. For a file without known ranges,
     /// a manifest has only the ranges of its block and record numbers.
     pub footers: Footers,
+    /// Is added to the sequence number of the next snapshot. Raise it if the dataset may have lost records, so that the
+    /// sequence numbers never go back.
+    pub sequence_offset: u64,
     /// The Iceberg manifests of the sealed chunks. They are valid for `cache_key`.
     sealed: Vec<EncodedManifest>,
     cache_key: Option<CacheKey>,
@@ -82,21 +88,22 @@ struct SnapshotTime {
 /// The inputs from which the cached manifests were generated.
 #[derive(Debug, PartialEq)]
 struct CacheKey {
-    chunks: Arc<Vec<Manifest>>,
+    chunks: Arc<Vec<SharedChunk>>,
     schema: Value,
     location: String,
     /// [`Footers::version`] when the manifests were generated.
     footers_version: u64,
 }
 
-/// The table's current snapshot.
-struct Snapshot {
-    id: i64,
-    sequence: u64,
-    time_ms: i64,
-    list_url: String,
-    files: u64,
-    rows: u64,
+/// The snapshots of a table, of which each adds one manifest to its parent, with their objects.
+struct Lineage<'a> {
+    location: &'a str,
+    dir: String,
+    schema: &'a Schema,
+    listed: Vec<ListedManifest>,
+    snapshots: Vec<Value>,
+    last_id: Option<i64>,
+    objects: Vec<(String, Bytes)>,
 }
 
 impl Dataset {
@@ -111,19 +118,25 @@ impl Dataset {
         let file = format!("{table}.parquet");
         let columns = &*self.columns(&file)?;
         let schema = self.shape().map_or_else(|| Schema::of(columns), Schema::of_shape);
-        let encoded_manifests = manifests.encode(self, &file, location, columns, &schema);
+        let (sealed, head) = manifests.encode(self, &file, location, columns, &schema);
+
+        let dir = format!("iceberg/{table}/metadata");
+        let mut lineage = Lineage {
+            location,
+            dir: dir.clone(),
+            schema: &schema,
+            listed: Vec::new(),
+            snapshots: Vec::new(),
+            last_id: None,
+            objects: Vec::new(),
+        };
+        for (sequence, manifest) in (1..).zip(&sealed) {
+            lineage.add(lineage.next_id(sequence, manifest), sequence, 0, manifest);
+        }
 
         // The sequence number grows with each record and with each manifest of the store.
-        let sequence = self.sequence + self.last_record();
-        let digests: Vec<&str> = encoded_manifests.iter().map(|manifest| manifest.digest.as_str()).collect();
-        let digest = blake3::hash(format!("{location} {sequence} {digests:?} {}", schema.json).as_bytes());
-        // The snapshot id is the start of the digest, as a positive number above the placeholder's id.
-        let id = digest
-            .as_bytes()
-            .first_chunk()
-            .map_or(0, |bytes| i64::from_le_bytes(*bytes) & i64::MAX)
-            .max(PLACEHOLDER_SNAPSHOT_ID + 1);
-
+        let sequence = manifests.sequence_offset + self.sequence + self.last_record();
+        let id = lineage.next_id(sequence, &head);
         let seen_at = self.seen_at.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
         let seen_ms =
             seen_at.and_then(|since_epoch| i64::try_from(since_epoch.as_millis()).ok()).unwrap_or(0);
@@ -135,35 +148,78 @@ impl Dataset {
         };
         manifests.last_snapshot = Some(SnapshotTime { id, time_ms });
 
-        let dir = format!("iceberg/{table}/metadata");
-        // Engines cache, by a manifest's name, which snapshot added it. So the name includes the snapshot id.
-        let manifest_name = |manifest: &EncodedManifest| format!("{dir}/m-{}.{id}.avro", manifest.digest);
-        let urls: Vec<_> = encoded_manifests
-            .iter()
-            .map(|manifest| (format!("{location}/{}", manifest_name(manifest)), manifest))
-            .collect();
-        let list_name = format!("{dir}/snap-{id}.avro");
-        let files = encoded_manifests.iter().map(|manifest| manifest.files).sum();
-        let rows = encoded_manifests.iter().map(|manifest| manifest.rows).sum();
-        let snapshot =
-            Snapshot { id, sequence, time_ms, list_url: format!("{location}/{list_name}"), files, rows };
-        let metadata = metadata(table, location, &schema, &snapshot);
+        let list_name = lineage.add(id, sequence, time_ms, &head);
+        let (files, rows) = lineage.totals();
+        let Lineage { snapshots, mut objects, .. } = lineage;
+        let metadata = metadata(table, location, &schema, snapshots, id, sequence);
         let text = metadata.to_string();
         let metadata_name = format!("{dir}/{sequence:05}-{}.metadata.json", uuid(&text));
 
-        let mut objects: Vec<(String, Bytes)> = encoded_manifests
-            .iter()
-            .map(|manifest| (manifest_name(manifest), manifest.bytes.clone()))
-            .collect();
-        objects.push((list_name.clone(), manifest_list(&urls, id, sequence).into()));
         objects.push((format!("{dir}/{PLACEHOLDER_LIST_NAME}"), placeholder_list().into()));
         objects.push((metadata_name.clone(), text.into()));
         Some(IcebergTable { snapshot: id, files, rows, metadata, metadata_name, list_name, objects })
     }
 }
 
+impl Lineage<'_> {
+    /// Derives the id of the snapshot that would add `manifest`: a positive number above the placeholder's id.
+    fn next_id(&self, sequence: u64, manifest: &EncodedManifest) -> i64 {
+        let digest = blake3::hash(format!("{:?} {sequence} {}", self.last_id, manifest.digest).as_bytes());
+        let id = digest.as_bytes().first_chunk().map_or(0, |bytes| i64::from_le_bytes(*bytes) & i64::MAX);
+        id.max(PLACEHOLDER_SNAPSHOT_ID + 1)
+    }
+
+    /// Adds a snapshot, and returns the name of its manifest list.
+    fn add(&mut self, id: i64, sequence: u64, time_ms: i64, manifest: &EncodedManifest) -> String {
+        let EncodedManifest { digest, bytes, files, rows } = manifest.clone();
+        if files > 0 {
+            let name = format!("{}/m-{digest}.{id}.avro", self.dir);
+            self.listed.push(ListedManifest {
+                url: format!("{}/{name}", self.location),
+                bytes: bytes.len() as u64,
+                snapshot: id,
+                sequence,
+                sequence_min: sequence,
+                is_added: true,
+                files,
+                rows,
+            });
+            self.objects.push((name, bytes));
+        }
+
+        let parent = self.last_id.replace(id);
+        let list_name = format!("{}/snap-{id}.avro", self.dir);
+        self.objects.push((list_name.clone(), manifest_list(&self.listed, id, parent, sequence).into()));
+        let (total_files, total_rows) = self.totals();
+        let mut snapshot = json!({
+            "snapshot-id": id,
+            "sequence-number": sequence,
+            "timestamp-ms": time_ms,
+            "manifest-list": format!("{}/{list_name}", self.location),
+            "schema-id": self.schema.id,
+            "summary": {
+                "operation": "append",
+                "added-records": rows.to_string(),
+                "added-data-files": files.to_string(),
+                "total-records": total_rows.to_string(),
+                "total-data-files": total_files.to_string()
+            }
+        });
+        if let (Some(fields), Some(parent)) = (snapshot.as_object_mut(), parent) {
+            fields.insert("parent-snapshot-id".to_owned(), parent.into());
+        }
+        self.snapshots.push(snapshot);
+        list_name
+    }
+
+    /// Returns the number of files and of rows in the last snapshot.
+    fn totals(&self) -> (u64, u64) {
+        self.listed.iter().fold((0, 0), |(files, rows), listed| (files + listed.files, rows + listed.rows))
+    }
+}
+
 impl IcebergManifests {
-    /// Returns the table's non-empty manifests. Only those that have changed are encoded again.
+    /// Returns the non-empty manifests of the sealed files, and that of the others. Only those that have changed are encoded again.
     fn encode(
         &mut self,
         dataset: &Dataset,
@@ -171,7 +227,7 @@ impl IcebergManifests {
         location: &str,
         columns: &[TableColumn],
         schema: &Schema,
-    ) -> Vec<EncodedManifest> {
+    ) -> (Vec<EncodedManifest>, EncodedManifest) {
         let writer = ManifestWriter { file, location, columns, schema, footers: &self.footers, dataset };
         let cache_key = CacheKey {
             chunks: Arc::clone(&dataset.chunks),
@@ -184,37 +240,52 @@ impl IcebergManifests {
             let cache =
                 mem::take(&mut self.sealed).into_iter().map(|manifest| (manifest.digest.clone(), manifest));
             let mut cache: HashMap<String, EncodedManifest> = cache.collect();
-            let chunks: Vec<&Manifest> = dataset.chunks.iter().collect();
+            let chunks: Vec<&Manifest> = dataset.sealed_manifests().collect();
             let (in_large_groups, in_small_groups) =
                 chunks.split_at(chunks.len() / LARGE_GROUP_CHUNKS * LARGE_GROUP_CHUNKS);
             for group in
                 in_large_groups.chunks(LARGE_GROUP_CHUNKS).chain(in_small_groups.chunks(SMALL_GROUP_CHUNKS))
             {
                 let digest = writer.digest(group);
-                self.sealed.push(cache.remove(&digest).unwrap_or_else(|| writer.manifest(group, digest)));
+                self.sealed.push(
+                    cache
+                        .remove(&digest)
+                        .unwrap_or_else(|| writer.manifest(group, digest, Provenance::Inherited)),
+                );
             }
         }
         self.cache_key = Some(cache_key);
 
         let head: Vec<&Manifest> = dataset.head.iter().map(|part| &part.manifest).collect();
-        let head = writer.manifest(&head, writer.digest(&head));
-        self.sealed.iter().cloned().chain([head]).filter(|manifest| manifest.files > 0).collect()
+        let head = writer.manifest(&head, writer.digest(&head), Provenance::Inherited);
+        (self.sealed.iter().filter(|manifest| manifest.files > 0).cloned().collect(), head)
     }
 }
 
-fn metadata(table: &str, location: &str, schema: &Schema, snapshot: &Snapshot) -> Value {
-    let summary = json!({
-        "operation": "append",
-        "added-records": snapshot.rows.to_string(),
-        "added-data-files": snapshot.files.to_string(),
-        "total-records": snapshot.rows.to_string(),
-        "total-data-files": snapshot.files.to_string()
-    });
+/// The last of `snapshots` is the current one, with this `id` and `sequence` number.
+fn metadata(
+    table: &str,
+    location: &str,
+    schema: &Schema,
+    mut snapshots: Vec<Value>,
+    id: i64,
+    sequence: u64,
+) -> Value {
+    snapshots.reverse();
+    // For an earlier time, DuckDB would show an ancestor or an empty table. This snapshot's list makes it fail.
+    snapshots.push(json!({
+        "snapshot-id": PLACEHOLDER_SNAPSHOT_ID,
+        "sequence-number": 0,
+        "timestamp-ms": 1,
+        "manifest-list": format!("{location}/iceberg/{table}/metadata/{PLACEHOLDER_LIST_NAME}"),
+        "schema-id": schema.id,
+        "summary": {"operation": "append"}
+    }));
     json!({
         "format-version": 2,
         "table-uuid": uuid(&format!("{location}/{table}")),
         "location": location,
-        "last-sequence-number": snapshot.sequence,
+        "last-sequence-number": sequence,
         "last-updated-ms": LAST_UPDATED_MS,
         "last-column-id": schema.last_column,
         "current-schema-id": schema.id,
@@ -225,30 +296,12 @@ fn metadata(table: &str, location: &str, schema: &Schema, snapshot: &Snapshot) -
         "default-sort-order-id": 0,
         "sort-orders": [{"order-id": 0, "fields": []}],
         "properties": schema.name_mapping.as_ref().map_or(json!({}), |names| json!({"schema.name-mapping.default": names})),
-        "current-snapshot-id": snapshot.id,
-        "snapshots": [
-            {
-                "snapshot-id": snapshot.id,
-                "sequence-number": snapshot.sequence,
-                "timestamp-ms": snapshot.time_ms,
-                "manifest-list": snapshot.list_url,
-                "schema-id": schema.id,
-                "summary": summary
-            },
-            // For a time before all snapshots, DuckDB would show an empty table. This snapshot's list makes it fail.
-            {
-                "snapshot-id": PLACEHOLDER_SNAPSHOT_ID,
-                "sequence-number": 0,
-                "timestamp-ms": 0,
-                "manifest-list": format!("{location}/iceberg/{table}/metadata/{PLACEHOLDER_LIST_NAME}"),
-                "schema-id": schema.id,
-                "summary": {"operation": "append"}
-            }
-        ],
+        "current-snapshot-id": id,
+        "snapshots": snapshots,
         // Other engines use this log for time travel. It is empty, so that they fail too.
         "snapshot-log": [],
         "metadata-log": [],
-        "refs": {"main": {"snapshot-id": snapshot.id, "type": "branch"}}
+        "refs": {"main": {"snapshot-id": id, "type": "branch"}}
     })
 }
 
@@ -264,7 +317,7 @@ pub(crate) fn shared_name(name: &str) -> Cow<'_, str> {
 }
 
 /// Derives a UUID from a string, for the fields in which clients expect one.
-fn uuid(text: &str) -> String {
+pub(crate) fn uuid(text: &str) -> String {
     let hex = blake3::hash(text.as_bytes()).to_hex();
     let part = |from: usize, to: usize| hex.get(from..to).unwrap_or_default();
     // UUID version 8 is for custom formats.
@@ -319,7 +372,7 @@ mod tests {
         let columns = vec![column(1, "block_number", "i64"), column(2, "value", "f64")];
         Dataset {
             tables: Arc::new(BTreeMap::from([("readings.parquet".to_owned(), columns)])),
-            chunks: Arc::new((0..chunks).map(chunk).collect()),
+            chunks: Arc::new((0..chunks).map(chunk).map(SharedChunk::from).collect()),
             sequence: chunks + 1,
             ..Dataset::default()
         }
@@ -329,10 +382,9 @@ mod tests {
         dataset(chunks).iceberg("readings", LOCATION, manifests).expect("the table is there")
     }
 
-    /// Returns the names under which the manifests are kept.
-    fn manifests(table: &IcebergTable) -> Vec<Cow<'_, str>> {
-        let names = table.objects.iter().map(|(name, _)| shared_name(name));
-        names.filter(|name| name.contains("/m-")).collect()
+    /// Returns the names of the manifests.
+    fn manifests(table: &IcebergTable) -> Vec<&String> {
+        table.objects.iter().map(|(name, _)| name).filter(|name| name.contains("/m-")).collect()
     }
 
     #[test]
@@ -368,7 +420,7 @@ mod tests {
         let with_head = Dataset {
             chunks: Arc::new(sealed.chunks.iter().take(2).cloned().collect()),
             head: vec![Arc::new(PartFiles {
-                manifest: sealed.chunks[2].clone(),
+                manifest: sealed.chunks[2].manifest().clone(),
                 files: Vec::new(),
                 wide_columns: Vec::new(),
             })],

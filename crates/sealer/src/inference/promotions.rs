@@ -127,7 +127,7 @@ impl Shape {
                 earlier.path.iter().zip(&declared.path).take_while(|(one, other)| one == other).count();
             let kinds = [earlier, declared].map(|pin| pin.kind_at(depth));
             if depth > 0 && kinds[0] != kinds[1] && earlier.path != declared.path {
-                guesses.push(guess(&declared.path[..depth], kinds[0].common_with(kinds[1])));
+                guesses.push(guess(declared.path.split_at(depth).0, kinds[0].common_with(kinds[1])));
             }
         }
         guesses.push(declared.clone());
@@ -140,7 +140,7 @@ fn find_narrow_column<'p>(root: &Node, declared: &'p Pin) -> Option<(&'p [String
     let mut node = root;
     for (depth, step) in declared.path.iter().enumerate() {
         node = node.fields.iter().find(|field| field.key == *step)?;
-        let path = &declared.path[..=depth];
+        let (path, _) = declared.path.split_at(depth + 1);
         let needed_kind = declared.kind_at(depth + 1);
         if node.kind != needed_kind {
             return Some((path, node.kind.common_with(needed_kind))).filter(|(_, kind)| *kind != node.kind);

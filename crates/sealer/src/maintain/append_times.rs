@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use chunk_store::{Error, Manifest, ManifestChain, Summary};
+use chunk_store::{Error, Manifest, ManifestChain, SharedChunk, Summary};
 use host::unix_ms;
 
 use crate::maintain::tiers::LAST_TIER;
@@ -16,8 +16,8 @@ pub(crate) struct AppendTimes(HashMap<String, Option<u64>>);
 impl AppendTimes {
     /// Returns the append times of a chunk's first and last record, in milliseconds since the Unix epoch, if known.
     pub(crate) fn of(&mut self, chain: &ManifestChain, chunk: &Manifest) -> Result<Option<[u64; 2]>, Error> {
-        if let Some(summary) = chain.summary(chunk) {
-            return Ok(Some(summary.appended_ms));
+        if let Some(times) = chain.appended_ms(chunk) {
+            return Ok(Some(times));
         }
         if !self.0.contains_key(&chunk.path) {
             let times =
@@ -38,12 +38,17 @@ impl AppendTimes {
         let (Some(first), Some(last), true) = (run.first(), run.last(), chain.epoch() > 0) else {
             return Ok(None);
         };
-        let summaries = || run.iter().filter_map(|chunk| chain.summary(chunk));
-        let highest_tier = summaries().map(|summary| summary.tier).max().unwrap_or(0);
+        let highest_tier =
+            run.iter().filter_map(|chunk| chain.shared(chunk)).map(SharedChunk::tier).max().unwrap_or(0);
         // A merge raises the tier. The rewrite of a single chunk keeps it.
         let tier = highest_tier.saturating_add((run.len() > 1).into());
         // After a failover, a later record can have an earlier time.
-        let latest_ms = summaries().map(|summary| summary.appended_ms[1]).max().unwrap_or(0);
+        let latest_ms = run
+            .iter()
+            .filter_map(|chunk| chain.appended_ms(chunk))
+            .map(|[_, last_ms]| last_ms)
+            .max()
+            .unwrap_or(0);
         let times = self.of(chain, first)?.zip(self.of(chain, last)?);
         Ok(times.map(|([first_ms, _], [_, last_ms])| Summary {
             appended_ms: [first_ms, last_ms.max(latest_ms)],

@@ -3,7 +3,7 @@
 
 use std::collections::HashSet;
 
-use chunk_store::{Error, Manifest, ManifestChain, Store};
+use chunk_store::{Error, Manifest, ManifestChain, SharedChunk, Store};
 
 use crate::files::stored_shape::visible_chunks;
 use crate::maintain::retention_clock::FOLDER;
@@ -23,7 +23,8 @@ pub fn copy_table(from: &Store, to: &Store) -> Result<(ManifestChain, Option<Err
     'restart: for _ in 0..RACES_MAX {
         chain.copy_to(to)?;
         // During a pin's rewrite, queries still see replaced chunks, so those are needed besides the live ones.
-        let needed_chunks: Vec<&Manifest> = chain.live().into_iter().chain(visible_chunks(&chain)?).collect();
+        let needed_chunks: Vec<&Manifest> =
+            chain.live_chunks().chain(visible_chunks(&chain)?).map(SharedChunk::manifest).collect();
         let mut first_loss = None;
         for chunk in &needed_chunks {
             match copy_chunk(chunk, from, to) {
@@ -63,5 +64,5 @@ fn copy_chunk(chunk: &Manifest, from: &Store, to: &Store) -> Result<(), Error> {
 fn is_obsolete(name: &str, copied_chain: &ManifestChain) -> Result<bool, Error> {
     let mut chain = copied_chain.clone();
     chain.refresh()?;
-    Ok(!chain.live().into_iter().chain(visible_chunks(&chain)?).any(|chunk| name.starts_with(&chunk.path)))
+    Ok(!chain.live_chunks().chain(visible_chunks(&chain)?).any(|chunk| name.starts_with(&chunk.path)))
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use chunk_store::{Epoch, Error, ManifestChain};
 use host::{Clock, unix_ms};
 
-use crate::iceberg::static_files::{remove_old_iceberg, renew_iceberg};
+use crate::iceberg::published::Publisher;
 
 #[derive(Debug, Default)]
 pub(crate) struct GracePeriods {
@@ -20,6 +20,8 @@ pub(crate) struct GracePeriods {
     newest: Option<EpochStart>,
     /// Every file that was obsolete at the start of this epoch is deleted.
     pub(crate) swept_epoch: u64,
+    /// The Iceberg tables in the store, whose snapshots expire with the files.
+    pub(crate) publisher: Publisher,
 }
 
 /// When this process first saw an epoch, on the monotonic clock, and how old the epoch was then.
@@ -52,7 +54,8 @@ impl GracePeriods {
             return Ok(());
         }
 
-        let has_rewritten_metadata = renew_iceberg(chain.store(), chain.mark())?;
+        // The publisher retries after a failure, which must not keep erased rows in their files.
+        let has_rewritten_metadata = self.publisher.publish_everywhere(chain, clock).unwrap_or(false);
         let mut epoch_starts = VecDeque::new();
         // A server may restart more often than the grace period lasts, so the first call reads how old the recent
         // epochs already are. But if the Iceberg metadata was outdated until now, the grace period starts anew.
@@ -82,6 +85,7 @@ impl GracePeriods {
         }
         self.newest = epoch_starts.back().copied();
         self.waiting.extend(epoch_starts);
+        chain.release_epoch_memory();
         Ok(())
     }
 
@@ -94,9 +98,10 @@ impl GracePeriods {
     pub(crate) fn sweep(
         &mut self,
         chain: &ManifestChain,
-        now: Duration,
+        clock: &Clock,
         grace: Duration,
     ) -> Result<bool, Error> {
+        let now = clock.monotonic();
         let ended_count = self.waiting.iter().take_while(|start| start.reaches(grace) <= now).count();
         // Sweeping the newest of these epochs covers the earlier ones too.
         let Some(number) = self.waiting.iter().take(ended_count).next_back().map(|start| start.epoch) else {
@@ -106,8 +111,12 @@ impl GracePeriods {
         // Read the epoch's object again, because the store may have been replaced. If the object is empty, the sweep of
         // a later epoch has already deleted the files.
         if let Some(epoch) = Epoch::read(chain.store(), number)? {
-            remove_old_iceberg(chain.store(), epoch.mark())?;
+            let expired = self.publisher.expire(chain, epoch.mark(), clock);
             epoch.remove_dead(chain.store())?;
+            drop(epoch);
+            chain.release_epoch_memory();
+            // The sweep is repeated, and an erasure stays pending, until the metadata has lost its values too.
+            expired?;
         } else if !Epoch::is_emptied(chain.store(), number)? {
             if ended_count == self.waiting.len() {
                 return Err(Error::damaged(

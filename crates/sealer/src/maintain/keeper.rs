@@ -117,6 +117,8 @@ pub struct Erased {
 impl Keeper {
     /// Returns the keeper of a plan's store. Nothing is read yet.
     pub fn new(plan: Plan, upkeep: Upkeep, store: &Store, clock: &Clock) -> Keeper {
+        let mut grace_periods = GracePeriods::default();
+        grace_periods.publisher.configure(&upkeep);
         Keeper {
             plan,
             upkeep,
@@ -125,7 +127,7 @@ impl Keeper {
             clock: clock.clone(),
             scratch: Scratch::default(),
             is_checked: false,
-            grace_periods: GracePeriods::default(),
+            grace_periods,
             expirer: Expirer::default(),
             retention_ran_at: None,
             append_times: AppendTimes::default(),
@@ -153,6 +155,7 @@ impl Keeper {
     pub fn configure(&mut self, upkeep: &Upkeep) {
         if self.upkeep != *upkeep {
             self.upkeep = upkeep.clone();
+            self.grace_periods.publisher.configure(upkeep);
             self.retention_ran_at = None;
         }
     }
@@ -182,7 +185,7 @@ impl Keeper {
                 keeper.begin_epoch(&[])?;
             }
             keeper.grace_periods.start_current(&mut keeper.chain, &keeper.clock, Duration::ZERO)?;
-            keeper.grace_periods.sweep(&keeper.chain, keeper.clock.monotonic(), Duration::ZERO).map(drop)
+            keeper.grace_periods.sweep(&keeper.chain, &keeper.clock, Duration::ZERO).map(drop)
         })
     }
 
@@ -197,7 +200,8 @@ impl Keeper {
     }
 
     /// Skips a step, and its requests to the store, if the [`SharedChain`] shows that nothing is due. Returns the
-    /// result that the step would have had. If this returns `None`, call [`Keeper::step`]. Never writes to the store.
+    /// result that the step would have had. If this returns `None`, call [`Keeper::step`]. Never writes to the store,
+    /// and reads at most whether its Iceberg tables are turned on.
     pub fn skip_step(&mut self) -> Option<Kept> {
         let is_idle = self.is_checked
             && self.sharing.catch_up(&mut self.chain)
@@ -205,10 +209,14 @@ impl Keeper {
             && self.pin_progress.is_none()
             && !is_pin_under_way(&self.chain)
             && matches!(self.due_merge(), Ok(None));
+        if is_idle {
+            self.grace_periods.publisher.skip_if_off(&self.chain, &self.clock);
+        }
         let next_at = self
             .next_epoch_at()
             .into_iter()
             .chain(self.grace_periods.deadline_of(0, self.upkeep.grace))
+            .chain(self.iceberg_due_at())
             .min();
         let next_in = next_at.map(|due_at| due_at.saturating_sub(self.clock.monotonic()));
         (is_idle && next_in != Some(Duration::ZERO)).then(|| Kept { next_in, ..Kept::default() })
@@ -220,6 +228,22 @@ impl Keeper {
     /// [`Error::Plan`] if a record is not sealed; those of [`Keeper::step`]. The call can be repeated.
     pub fn erase(&mut self, records: &[u64]) -> Result<Erased, Error> {
         self.with_fresh_chain(|keeper| keeper.try_erase(records))
+    }
+
+    /// Brings the store's [Iceberg tables](crate::write_iceberg) up to date now, if they are turned on. Otherwise
+    /// [`Keeper::step`] does that within a minute of a change.
+    ///
+    /// # Errors
+    /// Those of [`Keeper::step`].
+    pub fn publish_iceberg(&mut self) -> Result<(), Error> {
+        self.with_fresh_chain(|keeper| {
+            keeper.grace_periods.publisher.publish_everywhere(&keeper.chain, &keeper.clock).map(drop)
+        })
+    }
+
+    /// Returns whether [`Keeper::publish_iceberg`] may have work, as far as the [`SharedChain`] shows. Makes no request.
+    pub fn has_unpublished_changes(&mut self) -> bool {
+        !self.sharing.catch_up(&mut self.chain) || self.iceberg_due_at().is_some()
     }
 
     /// Rewrites the first chunk after the record `after` that lacks the n-gram filter for searches. Chunks from
@@ -314,7 +338,7 @@ impl Keeper {
 
         self.grace_periods.start_current(&mut self.chain, &self.clock, grace)?;
         // The next errors are propagated late, so that one failing kind of work does not block the others.
-        let sweep_result = self.grace_periods.sweep(&self.chain, self.clock.monotonic(), grace);
+        let sweep_result = self.grace_periods.sweep(&self.chain, &self.clock, grace);
 
         let mut next_at = Some(self.clock.monotonic() + PIN_POLL_INTERVAL);
         if !self.waits_for_pin()? {
@@ -328,12 +352,30 @@ impl Keeper {
             }
         }
 
-        let next_at = next_at.into_iter().chain(self.grace_periods.deadline_of(0, grace)).min();
+        let mut publish_result = Ok(false);
+        if self.iceberg_due_at().is_some_and(|due_at| due_at <= self.clock.monotonic()) {
+            publish_result = self.grace_periods.publisher.publish(&self.chain, &self.clock);
+        }
+        // An error would delay the next merge. The step after the last one meets it again.
+        if kept.merged.is_some() && self.grace_periods.publisher.is_failing() {
+            return Ok(Kept { next_in: Some(Duration::ZERO), ..kept });
+        }
+        publish_result?;
+
+        let next_at = next_at
+            .into_iter()
+            .chain(self.grace_periods.deadline_of(0, grace))
+            .chain(self.iceberg_due_at())
+            .min();
         Ok(Kept {
             has_swept: sweep_result?,
             next_in: next_at.map(|due_at| due_at.saturating_sub(self.clock.monotonic())),
             ..kept
         })
+    }
+
+    fn iceberg_due_at(&self) -> Option<Duration> {
+        self.grace_periods.publisher.due_at(&self.chain)
     }
 
     /// Returns whether a pin is in progress. Undoes a pin that has stalled, because it would block maintenance forever.
@@ -412,6 +454,8 @@ impl Keeper {
     /// an epoch that another writer has just started is enough. Returns the number of dropped rows, or `None` if a
     /// pin is in progress.
     fn begin_epoch(&mut self, expired: &[Manifest]) -> Result<Option<u64>, Error> {
+        // The epoch makes the chain forget changes. After a failure here, only the history of the Iceberg tables is lost.
+        let _repeated = self.grace_periods.publisher.publish(&self.chain, &self.clock);
         let epoch_before = self.chain.epoch();
         for _ in 0..RACES_MAX {
             if is_pin_under_way(&self.chain) {
@@ -435,18 +479,18 @@ impl Keeper {
     fn due_merge(&mut self) -> Result<Option<Merge>, Error> {
         let limits = Limits::of(&self.upkeep).at_most(CHUNK_BYTES_MAX);
         let chain = &self.chain;
-        let live = self.chain.live();
+        let finished = chain.live_chunks().take_while(|chunk| chunk.tier() >= LAST_TIER).count();
 
         // The iterator is lazy, because append times may cost a request. An error ends it early.
         let mut failure = None;
         let mut previous = None;
-        let chunks = live.iter().map_while(|chunk| {
+        let chunks = chain.live_chunks().skip(finished).map_while(|chunk| {
             let predecessor = previous.replace(chunk);
             let times =
                 if limits.span_ms_max < u64::MAX { self.append_times.of(chain, chunk) } else { Ok(None) };
             Some(ChunkInfo {
                 bytes: chunk.bytes(),
-                tier: chain.summary(chunk).map_or(0, |summary| summary.tier),
+                tier: chunk.tier(),
                 appended_ms: times.map_err(|error| failure = Some(error)).ok()?.unwrap_or([0; 2]),
                 can_join_previous: predecessor.is_some_and(|predecessor| are_mergeable(predecessor, chunk))
                     && !self.type_change_starts.contains(&chunk.first_transid),
@@ -458,7 +502,10 @@ impl Keeper {
             Some(error) => Err(error),
             // Before the first epoch, manifests cannot store the tier of the result.
             None if chain.epoch() == 0 => Ok(None),
-            None => Ok(merge),
+            None => Ok(merge.map(|merge| Merge {
+                indices: merge.indices.start + finished..merge.indices.end + finished,
+                ..merge
+            })),
         }
     }
 

@@ -10,7 +10,7 @@ use host::Clock;
 use crate::files::field_ids::FieldIds;
 use crate::files::parquet_file::footer;
 use crate::files::stored_shape::{StoredShape, is_torn};
-use crate::iceberg::static_files::renew_iceberg;
+use crate::iceberg::published::Publisher;
 use crate::seal::publishing::RACES_MAX;
 
 /// How many bytes of the newest chunks are verified in full. Compaction reads these chunks, and stops at a corrupt
@@ -135,7 +135,7 @@ pub fn accept_loss(store: &Store, clock: &Clock) -> Result<Loss, Error> {
             // A torn table, in which no generation has all rows, gets no Iceberg metadata until its sealer has
             // repaired it. The keeper then writes the metadata.
             if !is_torn(&chain) {
-                renew_iceberg(store, chain.mark())?;
+                Publisher::default().publish_everywhere(&chain, clock)?;
             }
             return Ok(loss);
         }

@@ -253,6 +253,7 @@ impl WrittenUpkeep {
         Ok(Upkeep {
             grace: grace.map_err(|reason| Error::plan("upkeep.grace", reason))?,
             expire: expire.map_err(|reason| Error::plan("upkeep.expire", reason))?,
+            publishes_iceberg: false,
         })
     }
 }

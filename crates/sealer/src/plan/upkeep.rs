@@ -15,6 +15,8 @@ pub struct Upkeep {
     pub grace: Duration,
     /// The retention limits. Rows beyond any of them expire. By default there are none.
     pub expire: Vec<Expiry>,
+    /// Whether the keeper turns the store's [Iceberg tables](crate::write_iceberg) on. It keeps them current in any case.
+    pub publishes_iceberg: bool,
 }
 
 /// A retention limit of a table.
@@ -29,7 +31,7 @@ pub enum Expiry {
 
 impl Default for Upkeep {
     fn default() -> Upkeep {
-        Upkeep { grace: Duration::from_hours(1), expire: Vec::new() }
+        Upkeep { grace: Duration::from_hours(1), expire: Vec::new(), publishes_iceberg: false }
     }
 }
 

@@ -78,7 +78,7 @@ impl Dataset {
         let has_rows = |chunk: &&Manifest| chunk.files.get(file).is_some_and(|entry| entry.rows > 0);
         let mut unsealed_files =
             self.head.iter().rev().flat_map(|part| &part.files).filter(|(name, _)| name == file);
-        let mut chunks = self.chunks.iter().rev().filter(has_rows);
+        let mut chunks = self.sealed_manifests().rev().filter(has_rows);
 
         let mut newest = NewestRows::default();
         while let Some(missing_rows) =

@@ -23,11 +23,16 @@ use crate::iceberg::table::{IcebergTable, shared_name};
 /// A file on disk is streamed in pieces of this size, because its reader may be slow.
 const PIECE_BYTES: usize = 64 << 10;
 
+/// See [`Objects::keeping_for`].
+const FREE_SPACE_DIVISOR: u64 = 10;
+
 /// The files of unsealed records and the Iceberg metadata of tables, by their URLs. Cloning is cheap.
 #[derive(Clone, Debug)]
 pub struct Objects {
     scratch: Scratch,
     clock: Clock,
+    /// How long the files that this handle adds are kept, if that is longer than [`Objects::KEPT_FOR`].
+    kept_for: Duration,
     entries: Arc<Mutex<HashMap<String, Entry>>>,
 }
 
@@ -38,6 +43,8 @@ struct Entry {
     created_at: SystemTime,
     /// When a snapshot last referred to the file, on the monotonic clock.
     referenced_at: Duration,
+    /// Until this time, a snapshot that is kept for longer than usual needs it.
+    needed_until: Duration,
 }
 
 impl Objects {
@@ -49,7 +56,19 @@ impl Objects {
 
     /// Returns an empty set of files.
     pub fn new(scratch: &Scratch, clock: &Clock) -> Objects {
-        Objects { scratch: scratch.clone(), clock: clock.clone(), entries: Arc::default() }
+        Objects {
+            scratch: scratch.clone(),
+            clock: clock.clone(),
+            kept_for: Duration::ZERO,
+            entries: Arc::default(),
+        }
+    }
+
+    /// Returns a handle to the same files, which keeps those that it adds for `time`. That holds while all files take
+    /// less than a tenth of their disk's free space.
+    #[must_use]
+    pub fn keeping_for(&self, time: Duration) -> Objects {
+        Objects { kept_for: time, ..self.clone() }
     }
 
     /// Returns the scratch space that holds the files.
@@ -90,8 +109,12 @@ impl Objects {
     fn keep(&self, url: String, blob: Blob) {
         let created_at = self.clock.wall();
         let referenced_at = self.clock.monotonic();
-        let new_entry = Entry { blob, created_at, referenced_at };
-        locked(&self.entries).entry(url).or_insert_with(|| new_entry.clone()).referenced_at = referenced_at;
+        let needed_until = referenced_at.saturating_add(self.kept_for);
+        let new_entry = Entry { blob, created_at, referenced_at, needed_until };
+        let mut entries = locked(&self.entries);
+        let entry = entries.entry(url).or_insert_with(|| new_entry.clone());
+        entry.referenced_at = referenced_at;
+        entry.needed_until = entry.needed_until.max(needed_until);
     }
 
     fn find(&self, url: &str) -> Option<Entry> {
@@ -103,7 +126,11 @@ impl Objects {
     pub fn sweep(&self) {
         let age_max = if self.scratch.is_overfull() { Objects::KEPT_AT_LEAST } else { Objects::KEPT_FOR };
         let now = self.clock.monotonic();
-        let is_expired = |_: &String, entry: &mut Entry| now.saturating_sub(entry.referenced_at) > age_max;
+        let has_space = !self.scratch.is_overfull()
+            && self.scratch.disk_bytes() <= self.scratch.free_bytes() / FREE_SPACE_DIVISOR;
+        let is_expired = |_: &String, entry: &mut Entry| {
+            now.saturating_sub(entry.referenced_at) > age_max && !(has_space && now <= entry.needed_until)
+        };
         // Drop the files after the lock is released, because that may wait for the disk.
         let expired: Vec<_> = locked(&self.entries).extract_if(is_expired).collect();
         drop(expired);

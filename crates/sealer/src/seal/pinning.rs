@@ -11,7 +11,7 @@
 use std::sync::Arc;
 use std::{fmt, slice};
 
-use chunk_store::{Error, Manifest, ManifestChain, Store, Summary};
+use chunk_store::{Error, Manifest, ManifestChain, SharedChunk, Store};
 use host::Clock;
 
 use crate::files::parquet_file::EncodedFile;
@@ -240,7 +240,7 @@ fn replacement_draft(
     assert_eq!(rows, rows_in(chunk, stored_shape), "a pin keeps every row");
 
     let mut manifest = chunk.clone();
-    let summary = chain.summary(chunk).map(|summary| Summary::clone(summary));
+    let summary = chain.shared(chunk).and_then(SharedChunk::to_summary);
     let files = add_inferred_files(&mut manifest, &prefix, bytes, rows, stored_shape);
     set_id_and_path(plan, &mut manifest, 0)?;
     Ok(Draft::new(manifest, files, summary).with_prefix(prefix))

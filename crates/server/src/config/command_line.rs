@@ -209,6 +209,7 @@ fn ensure_no_stream_options(arguments: &ServeArguments) -> CommandResult<()> {
         ("kafka-partitions", arguments.kafka_partitions.is_some()),
         ("kafka-accept-replicas", arguments.kafka_accept_replicas),
         ("schema-registry", arguments.schema_registry.is_some()),
+        ("store-iceberg", arguments.store_iceberg),
         ("group-expiry", arguments.group_expiry.is_some()),
         ("streams-max", arguments.streams_max.is_some()),
     ];

@@ -12,7 +12,7 @@ use object_store::{GetOptions, GetResult, ObjectStore};
 use s3_endpoint::{Bucket, Lister, Paginator, WholeFolder};
 use sealer::{LiveStore, Objects};
 use sha2::{Digest, Sha256};
-use streams::{CatalogBucket, Output, Task, path_in};
+use streams::{CatalogBucket, Output, Task, path_in, without_alias};
 use tokio::runtime::Handle;
 use url::Url;
 
@@ -22,6 +22,7 @@ use crate::chunks::peers::sources::{PeersFirst, StoreFirst};
 use crate::chunks::worker::Worker;
 use crate::config::NamedBucket;
 use crate::config::ServerConfig;
+use crate::config::location::STREAMS_BUCKET;
 use crate::s3::bucket_health::BucketHealth;
 use crate::s3::cache_eviction::eviction_loop;
 use crate::s3::directory::key_to_file_path;
@@ -121,7 +122,12 @@ impl OpenBucket {
                 )
             }
         };
-        let plain = plain.with_lister(Arc::clone(&lister));
+        let mut plain = plain.with_lister(Arc::clone(&lister));
+        if name == STREAMS_BUCKET && is_remote {
+            plain = plain.with_key_mapping(|key| key_to_path(&without_alias(key)));
+        } else if name == STREAMS_BUCKET {
+            plain = plain.with_key_mapping(|key| key_to_file_path(&without_alias(key)));
+        }
 
         let state = Arc::new(BucketHealth::new(name, url, source.outage));
         let watch = || {

@@ -1,4 +1,7 @@
 //! The read-only Iceberg REST catalog, with OAuth authentication and per-table authorization.
+//!
+//! It has two warehouses. The default one has the live tables, whose files this server serves. `bucket` points at the
+//! Iceberg metadata in the store, which engines read with their own credentials.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,6 +22,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use percent_encoding::percent_decode_str;
 use s3_endpoint::{Body, Route, full_body};
 use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 use streams::{Catalog, Streams};
 use tokio::time::timeout;
 
@@ -29,6 +33,9 @@ use crate::limits::reserved_bytes::reserve_for;
 
 /// The first path segment of all catalog routes. A bucket with this name disables the catalog.
 pub(super) const CATALOG_PREFIX: &str = "v1";
+
+/// The name of the warehouse of the tables in the store, which is also the prefix of its routes.
+const BUCKET_WAREHOUSE: &str = "bucket";
 
 /// The size limit for the form of an OAuth token request.
 const FORM_BYTES_MAX: usize = 16 << 10;
@@ -172,16 +179,25 @@ impl IcebergRest {
         }
 
         let (access, permissions) = self.authenticate(&head.headers)?;
+        // The Iceberg REST specification allows a server to ignore the other query parameters, such as those for pagination.
+        let parameter = |wanted: &str| {
+            let mut query = url::form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes());
+            query
+                .find(|(name, value)| name == wanted && !value.is_empty())
+                .map(|(_, value)| value.into_owned())
+        };
+        let parent = parameter("parent");
+        if let [BUCKET_WAREHOUSE, parts @ ..] = parts.as_slice() {
+            self.ensure_visible(&permissions, parts)?;
+            return self.dispatch_in_bucket(&permissions, parts, parent.is_some()).await;
+        }
         self.ensure_visible(&permissions, &parts)?;
-
-        let mut query = url::form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes());
-        // Only the `parent` query parameter is read. The Iceberg REST specification allows a server to ignore the
-        // others, such as those for pagination.
-        let parent = query.find(|(name, value)| name == "parent" && !value.is_empty());
-        let parent = parent.map(|(_, parent)| parent.into_owned());
 
         let plain = |value: Value| Ok((value, None));
         match parts.as_slice() {
+            ["config"] if parameter("warehouse").as_deref() == Some(BUCKET_WAREHOUSE) => plain(
+                json!({"defaults": {}, "overrides": {"prefix": BUCKET_WAREHOUSE}, "endpoints": ENDPOINTS}),
+            ),
             ["config"] => plain(json!({"defaults": access, "overrides": {}, "endpoints": ENDPOINTS})),
             ["namespaces"] => {
                 if let Some(parent) = parent {
@@ -207,11 +223,69 @@ impl IcebergRest {
             ["namespaces", namespace, "tables", table] => {
                 self.load_table(namespace, table, head.method == Method::HEAD, &access).await
             }
-            _ => {
-                let message = format!("the path {path} does not exist");
-                Err(IcebergError(StatusCode::NOT_FOUND, "NoSuchEndpointException", message))
-            }
+            _ => Err(no_endpoint(&path)),
         }
+    }
+
+    /// Routes a request for the warehouse `bucket`. No response depends on a namespace's owner.
+    async fn dispatch_in_bucket(
+        &self,
+        permissions: &Permissions,
+        parts: &[&str],
+        has_parent: bool,
+    ) -> Result<(Value, Option<HeaderValue>), IcebergError> {
+        let body = match parts {
+            ["namespaces"] => {
+                let mut names = self.catalog.stream_namespaces().await;
+                names.retain(|name| !has_parent && permissions.can_read_table(&self.streams, name, None));
+                json!({"namespaces": names.iter().map(|name| [name]).collect::<Vec<_>>()})
+            }
+            ["namespaces", namespace] => {
+                if !self.catalog.stream_namespaces().await.iter().any(|name| name == namespace) {
+                    return Err(
+                        streams::Error::NoDataset(format!("the store has no namespace {namespace}")).into()
+                    );
+                }
+                json!({"namespace": [namespace], "properties": {}})
+            }
+            ["namespaces", namespace, "tables"] => {
+                let mut tables = self.catalog.published_tables(namespace).await?;
+                tables.retain(|table| permissions.can_read_table(&self.streams, namespace, Some(table)));
+                let names = tables.iter().map(|name| json!({"namespace": [namespace], "name": name}));
+                json!({"identifiers": names.collect::<Vec<_>>()})
+            }
+            ["namespaces", namespace, "tables", table] => {
+                return self.load_from_bucket(namespace, table).await;
+            }
+            _ => {
+                return Err(no_endpoint(&format!(
+                    "/{CATALOG_PREFIX}/{BUCKET_WAREHOUSE}/{}",
+                    parts.join("/")
+                )));
+            }
+        };
+        Ok((body, None))
+    }
+
+    async fn load_from_bucket(
+        &self,
+        namespace: &str,
+        table: &str,
+    ) -> Result<(Value, Option<HeaderValue>), IcebergError> {
+        let found = self.catalog.published_metadata(namespace, table).await.map_err(as_table_error)?;
+        let Some((url, bytes)) = found else {
+            let message = format!(
+                "the store has no Iceberg table {namespace}.{table}: a stream with sealed rows gets one with `loghold store \
+                 iceberg`, or with `loghold serve --store-iceberg`"
+            );
+            return Err(IcebergError(StatusCode::NOT_FOUND, "NoSuchTableException", message));
+        };
+        let metadata: Value = serde_json::from_slice(&bytes).map_err(|error| {
+            let message = format!("{url} is corrupt, and `loghold store iceberg` replaces it: {error}");
+            IcebergError(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailableException", message)
+        })?;
+        let etag = HeaderValue::try_from(format!("\"{}\"", hex::encode(Sha256::digest(&bytes)))).ok();
+        Ok((json!({"metadata-location": url, "metadata": metadata, "config": {}}), etag))
     }
 
     async fn load_table(
@@ -221,14 +295,6 @@ impl IcebergRest {
         is_head: bool,
         access: &Value,
     ) -> Result<(Value, Option<HeaderValue>), IcebergError> {
-        // Report every 404 as `NoSuchTableException`. The Iceberg REST specification has no other 404 type for loading
-        // a table, and the Java client relies on that.
-        let as_table_error = |error| match IcebergError::from(error) {
-            IcebergError(StatusCode::NOT_FOUND, _, message) => {
-                IcebergError(StatusCode::NOT_FOUND, "NoSuchTableException", message)
-            }
-            other => other,
-        };
         if is_head {
             let exists = self.catalog.has_table(&dotted(namespace), table).await.map_err(as_table_error)?;
             return if exists { Ok((Value::Null, None)) } else { Err(no_table(namespace, table)) };
@@ -305,7 +371,7 @@ impl IcebergRest {
             // Authentication is off, so any local process may read.
             None => "local".to_owned(),
         };
-        Ok(json!({"access_token": token, "token_type": "bearer", "expires_in": 3600}))
+        Ok(json!({"access_token": token, "token_type": "bearer"}))
     }
 }
 
@@ -353,6 +419,21 @@ const ENDPOINTS: [&str; 6] = [
 fn no_table(namespace: &str, table: &str) -> IcebergError {
     let message = format!("the dataset {namespace} has no table {table}");
     IcebergError(StatusCode::NOT_FOUND, "NoSuchTableException", message)
+}
+
+fn no_endpoint(path: &str) -> IcebergError {
+    IcebergError(StatusCode::NOT_FOUND, "NoSuchEndpointException", format!("the path {path} does not exist"))
+}
+
+/// Reports every 404 as `NoSuchTableException`. The Iceberg REST specification has no other 404 type for loading a table,
+/// and the Java client relies on that.
+fn as_table_error(error: streams::Error) -> IcebergError {
+    match IcebergError::from(error) {
+        IcebergError(StatusCode::NOT_FOUND, _, message) => {
+            IcebergError(StatusCode::NOT_FOUND, "NoSuchTableException", message)
+        }
+        other => other,
+    }
 }
 
 fn not_authorized() -> IcebergError {

@@ -195,7 +195,13 @@ impl NamespaceProxy {
             peer::ensure_same_store(owner, &peer, self.local_namespace.as_deref().unwrap_or_default())
                 .await?;
         }
-        locked(&self.peers).insert(namespace.to_owned(), (owner.id.clone(), Arc::clone(&peer)));
+
+        // A concurrent request may have made a client too. Dropping that one would close its connections.
+        let mut peers = locked(&self.peers);
+        if let Some((_, first)) = peers.get(namespace).filter(|(id, _)| *id == owner.id) {
+            return Ok(Arc::clone(first));
+        }
+        peers.insert(namespace.to_owned(), (owner.id.clone(), Arc::clone(&peer)));
         Ok(peer)
     }
 }

@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::join_all;
 use host::{Disk, locked};
 use sealer::{IcebergTable, Store};
@@ -23,7 +24,7 @@ use crate::catalog::bucket::SearchState;
 pub use crate::catalog::bucket::{CatalogBucket, path_in};
 use crate::catalog::names::{FoundStore, NameMap, StoreRef};
 use crate::catalog::namespace::Contents;
-pub use crate::catalog::namespace::{Namespace, OpenTable};
+pub use crate::catalog::namespace::{Namespace, OpenTable, without_alias};
 use crate::catalog::sealed::SealedDataset;
 use crate::catalog::search::search;
 use crate::catalog::shared_store::SharedStore;
@@ -155,7 +156,7 @@ impl Catalog {
     /// Those of [`Catalog::ensure_namespace`] and of [`Namespace::load`].
     pub async fn load(&self, namespace: &str, table: &str) -> Result<Option<(IcebergTable, String)>, Error> {
         let Some((dataset, table)) = self.resolve_table(namespace, table).await? else { return Ok(None) };
-        Ok(dataset.load(table).await?.map(|table| (table, dataset.location().to_owned())))
+        Ok(dataset.load(table).await?.map(|table| (table, dataset.iceberg_location().to_owned())))
     }
 
     /// Like [`Catalog::load`], but returns the table's snapshot itself, for a query engine that needs no Iceberg
@@ -191,6 +192,37 @@ impl Catalog {
             Some(shared) => shared.dataset(namespace, table).await?.map(|dataset| (dataset, RECORDS)),
             None => Some((self.namespace(namespace).await?, table)),
         })
+    }
+
+    /// Returns the namespaces of the named streams, whose tables may be in the store as Iceberg tables.
+    pub async fn stream_namespaces(&self) -> Vec<String> {
+        let Some(shared) = &self.0.store else { return Vec::new() };
+        BTreeSet::from_iter(shared.namespaces().await).into_iter().collect()
+    }
+
+    /// Returns the tables of a namespace that are in the store as Iceberg tables. Does not need the namespace's owner.
+    ///
+    /// # Errors
+    /// [`Error::NoDataset`] for an unknown namespace; those of the store.
+    pub async fn published_tables(&self, namespace: &str) -> Result<Vec<String>, Error> {
+        self.stream_store_for(namespace).await?.published_tables(namespace).await
+    }
+
+    /// Returns the URL and the content of the latest metadata file of such a table.
+    ///
+    /// # Errors
+    /// Those of [`Catalog::published_tables`].
+    pub async fn published_metadata(
+        &self,
+        namespace: &str,
+        table: &str,
+    ) -> Result<Option<(String, Bytes)>, Error> {
+        self.stream_store_for(namespace).await?.published_metadata(namespace, table).await
+    }
+
+    async fn stream_store_for(&self, namespace: &str) -> Result<&SharedStore, Error> {
+        let missing = || Error::NoDataset(format!("the store has no namespace {namespace}"));
+        self.shared_store_for(namespace).await.ok_or_else(missing)
     }
 
     /// Returns the server that owns `namespace`, unless it is this one. Only the owner can serve records that are not

@@ -1,5 +1,6 @@
 //! `Namespace`: serves the tables of one dataset to query engines.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -8,6 +9,7 @@ use futures_util::future::try_join_all;
 use host::locked;
 use sealer::{Dataset, IcebergManifests, IcebergTable, Objects, Store, TableFile};
 use serde_json::Value;
+use sha2::{Digest, Sha256};
 use tokio::sync::{Mutex as AsyncMutex, Semaphore};
 
 use crate::catalog::json_hints::add_json_hints;
@@ -28,11 +30,30 @@ const AWAITED_FOOTERS_MAX: usize = 8;
 /// The limit on concurrent loads of one dataset. Further loads wait without a thread, and then reuse the cached work.
 const LOADS_MAX: usize = 2;
 
+/// The name of the folder within a table's own under which Iceberg engines see it, without its digits.
+const ALIAS_PREFIX: &str = "of-";
+const ALIAS_DIGITS: usize = 16;
+
+/// Leaves room for the records that a log can lose in one leader epoch, which lasts half a second.
+const SEQUENCES_PER_EPOCH: u64 = 1 << 24;
+
+/// Returns the key of an object in the store of the named streams, for one that an Iceberg engine has asked for.
+pub fn without_alias(key: &str) -> Cow<'_, str> {
+    let is_alias =
+        |name: &str| name.strip_prefix(ALIAS_PREFIX).is_some_and(|digits| digits.len() == ALIAS_DIGITS);
+    match key.splitn(4, '/').collect::<Vec<_>>()[..] {
+        [namespace, folder, alias, rest] if is_alias(alias) => format!("{namespace}/{folder}/{rest}").into(),
+        _ => key.into(),
+    }
+}
+
 /// One dataset in a bucket that engines can read.
 #[derive(Debug)]
 pub struct Namespace {
     /// The URL of the folder that contains all objects of the dataset, as engines see it.
     location: String,
+    /// The same for Iceberg engines, which must be able to tell the tables of two servers apart.
+    iceberg_location: String,
     store: Store,
     pub(super) contents: Contents,
     objects: Objects,
@@ -95,6 +116,7 @@ impl Namespace {
         let objects = objects.clone();
         let loads = Arc::new(Semaphore::new(LOADS_MAX));
         Namespace {
+            iceberg_location: location.clone(),
             location,
             store,
             contents,
@@ -108,6 +130,19 @@ impl Namespace {
     /// Returns the URL of the folder that contains all objects of the dataset, as engines see it.
     pub fn location(&self) -> &str {
         &self.location
+    }
+
+    /// Gives Iceberg engines a location that no other stream has. [`without_alias`] maps its keys back.
+    pub(super) fn with_alias(self, identity: &str) -> Namespace {
+        let digest = hex::encode(Sha256::digest(identity));
+        Namespace {
+            iceberg_location: format!("{}/{ALIAS_PREFIX}{digest:.ALIAS_DIGITS$}", self.location),
+            ..self
+        }
+    }
+
+    pub(super) fn iceberg_location(&self) -> &str {
+        &self.iceberg_location
     }
 
     /// Returns the dataset if it is read from sealed chunks alone, or `None` if this process also has its log.
@@ -132,7 +167,7 @@ impl Namespace {
     }
 
     /// Returns a table with every record that was acknowledged before this call, or `None` if there is no such table.
-    /// All its files stay readable for [`Objects::KEPT_FOR`].
+    /// All its files stay readable for the grace period, and at least for [`Objects::KEPT_FOR`].
     ///
     /// # Errors
     /// [`Error::Tables`] if the store is damaged or unreachable, or the log does not continue it.
@@ -254,9 +289,20 @@ impl Namespace {
     }
 
     fn to_iceberg(&self, name: &str, dataset: &Dataset) -> Result<Option<IcebergTable>, Error> {
-        let table = dataset.iceberg(name, &self.location, &mut locked(&self.cache_of(name).manifests));
+        let cache = self.cache_of(name);
+        let mut manifests = locked(&cache.manifests);
+        let mut objects = self.objects.clone();
+        if let Contents::Live(output) = &self.contents {
+            // A start, a failover or a truncation may lose records, and begins a leader epoch.
+            manifests.sequence_offset = u64::from(output.first_epoch().unsigned_abs()) * SEQUENCES_PER_EPOCH;
+            objects = objects.keeping_for(output.grace());
+        }
+        let table = dataset.iceberg(name, &self.iceberg_location, &mut manifests);
+        drop(manifests);
+
         if let Some(table) = &table {
-            self.objects.keep_table(&self.location, table)?;
+            objects.keep_head(&self.location, dataset);
+            objects.keep_table(&self.location, table)?;
         }
         Ok(table)
     }

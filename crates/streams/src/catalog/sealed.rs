@@ -123,7 +123,7 @@ impl SealedDataset {
         let last = Arc::clone(&self.state);
         chunk_store::spawn_store_work(move || {
             // Ignore a failure to check the data files, because an unreachable store has its own health condition.
-            if let Ok(missing) = files.check(&store, is_directory, dataset.chunks()) {
+            if let Ok(missing) = files.check(&store, is_directory, dataset.shared_chunks()) {
                 locked(&last).missing_files = missing;
             }
         });

@@ -7,7 +7,10 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use host::locked;
+use sealer::{has_iceberg, latest_iceberg_metadata};
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::timeout;
 
@@ -15,7 +18,7 @@ use crate::catalog::namespace::{Contents, Namespace};
 use crate::catalog::sealed::SealedDataset;
 use crate::error::Error;
 use crate::metadata::claim::{Claims, namespaces};
-use crate::metadata::name::table_of;
+use crate::metadata::name::{RECORDS, table_of};
 use crate::metadata::owner::Owner;
 use crate::node::Node;
 use crate::registry::Streams;
@@ -26,6 +29,11 @@ const CACHE_TTL: Duration = Duration::from_secs(1);
 /// How long a request waits for the store before it falls back to the cached list of tables or namespaces, or to the
 /// cached owner of a namespace.
 const STORE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How long a request waits for the Iceberg metadata in the store.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(15);
+/// How many tables are asked at once whether they have Iceberg metadata.
+const LOOKUPS_MAX: usize = 16;
 
 #[derive(Debug)]
 pub(super) struct SharedStore {
@@ -149,9 +157,12 @@ impl SharedStore {
             self.node.ensure_current().await?;
         }
 
+        let mut id = None;
         let (folder, live) = if self.is_owned(namespace) {
             let Some(stream) = self.streams.by_table(&table)? else { return Ok(None) };
-            (stream.folder().await?, Some(Arc::clone(&stream.output)))
+            let folder = stream.folder().await?;
+            id = stream.id();
+            (folder, Some(Arc::clone(&stream.output)))
         } else {
             let Some(folder) = self.list(Some(namespace)).await?.get(&table).cloned() else {
                 return Ok(None);
@@ -180,10 +191,41 @@ impl SharedStore {
                 self.streams.clock(),
             )),
         };
-        let dataset =
-            Arc::new(Namespace::new(location, store, contents, self.streams.objects(), self.max_staleness));
+        let identity = format!("{} {}", store.url(), id.unwrap_or_default());
+        let dataset = Namespace::new(location, store, contents, self.streams.objects(), self.max_staleness);
+        let dataset = Arc::new(dataset.with_alias(&identity));
         opened.insert(key, Arc::clone(&dataset));
         Ok(Some(dataset))
+    }
+
+    pub(super) async fn published_tables(&self, namespace: &str) -> Result<Vec<String>, Error> {
+        let metadata_store = self.node.config.metadata_store(namespace);
+        let look_up = |(table, folder): (String, String)| {
+            let store = metadata_store.store_in(&folder);
+            blocking(move || Ok::<_, Error>(has_iceberg(&store, RECORDS)?.then_some(table)))
+        };
+        let folders = BTreeMap::clone(&*self.list(Some(namespace)).await?);
+        let found: Vec<_> = stream::iter(folders).map(look_up).buffered(LOOKUPS_MAX).try_collect().await?;
+        Ok(found.into_iter().flatten().collect())
+    }
+
+    pub(super) async fn published_metadata(
+        &self,
+        namespace: &str,
+        name: &str,
+    ) -> Result<Option<(String, Bytes)>, Error> {
+        let metadata_store = self.node.config.metadata_store(namespace);
+        let table = table_of(name);
+        let load = blocking(move || {
+            let Some(stream) = metadata_store.read(&table)?.metadata.filter(|stream| !stream.is_removed)
+            else {
+                return Ok(None);
+            };
+            Ok(latest_iceberg_metadata(&metadata_store.store_in(&stream.folder()), RECORDS)?)
+        });
+        timeout(LOAD_TIMEOUT, load)
+            .await
+            .unwrap_or_else(|_| Err(Error::unavailable("the store does not respond")))
     }
 
     /// Returns the tables of other servers that an engine has requested but that cannot be loaded, each with its error.

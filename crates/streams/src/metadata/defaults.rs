@@ -26,6 +26,8 @@ pub struct StreamDefaults {
     pub streams_max: usize,
     /// Appends and pins (type overrides) leave at least this many bytes of a disk free.
     pub keep_free: u64,
+    /// Whether every table is also kept in the store as an Iceberg table.
+    pub publishes_iceberg: bool,
 }
 
 /// One `--expire` rule: a retention limit for the rows of all streams, or of one stream. The rules for a stream replace
@@ -109,6 +111,7 @@ pub(crate) mod tests {
             retention: expire.iter().map(|text| TableRetentionRule::parse(text).unwrap()).collect(),
             streams_max: 1000,
             keep_free: 0,
+            publishes_iceberg: false,
         }
     }
 

@@ -45,6 +45,8 @@ pub(crate) const MEMBER_FILES: OwnNames = OwnNames(&["kafka*.json"]);
 /// The files that Loghold creates in a table's folder in the store. The patterns require zero-padded sequence numbers,
 /// so that a user's file such as `2024.json` does not match.
 pub(crate) const TABLE_FILES: OwnNames = OwnNames(&[
+    "metadata/v#.metadata.json",
+    "metadata/version-hint.text",
     "chunks/#-#-%/**",
     "chunks/#-#-%-e#/**",
     "manifests/0000#.json",
@@ -63,6 +65,8 @@ pub(crate) const TABLE_FILES: OwnNames = OwnNames(&[
     "iceberg/records/metadata/v#.metadata.json",
     "iceberg/records/metadata/version-hint.text",
     "iceberg/records/metadata/snap-#.avro",
+    "iceberg/records/metadata/snap-#-%.avro",
+    "iceberg/records/metadata/m-%.avro",
     "iceberg/records/metadata/m-%.#.avro",
     "iceberg/records/metadata/earlier-states-are-not-kept.avro",
     "fleet/wishes.json",
@@ -73,6 +77,9 @@ pub(crate) const TABLE_FILES: OwnNames = OwnNames(&[
     "fleet/plans/0000#.json",
     "fleet/shares/#/*-%.json",
 ]);
+
+/// Likewise, without the first two, for a folder whose `metadata` is another program's.
+pub(crate) const TABLE_FILES_BESIDE_METADATA: OwnNames = OwnNames(TABLE_FILES.0.split_at(2).1);
 
 /// Checks a data directory before its first use: fails if files that Loghold did not create occupy the names that a
 /// server needs. Writes nothing.

@@ -381,6 +381,7 @@ fn table_retention(metadata: &StreamMetadata, defaults: &StreamDefaults) -> (Upk
     let with_limits = |limits| {
         let mut maintenance = Upkeep::default();
         maintenance.grace = defaults.grace;
+        maintenance.publishes_iceberg = defaults.publishes_iceberg;
         maintenance.expire = limits;
         maintenance
     };

@@ -7,7 +7,7 @@ use chunk_store::{Created, Store};
 
 use crate::error::Error;
 use crate::metadata::name::{object_number, stem_of, table_of, table_of_folder};
-use crate::metadata::own_files::TABLE_FILES;
+use crate::metadata::own_files::{TABLE_FILES, TABLE_FILES_BESIDE_METADATA};
 use crate::metadata::{MetadataDecodeError, StreamMetadata};
 
 /// The store's folder for stream metadata. No namespace can have this name.
@@ -53,7 +53,14 @@ impl MetadataStore {
 
     /// Deletes the files of a table's folder, except those that Loghold did not create.
     pub(crate) fn delete_table_files(&self, folder: &str) -> Result<(), Error> {
-        self.store_in(folder).place().remove_own("", TABLE_FILES)?;
+        let store = self.store_in(folder);
+        let own =
+            if sealer::has_foreign_iceberg(&store)? { TABLE_FILES_BESIDE_METADATA } else { TABLE_FILES };
+        if own.has_dir("metadata") {
+            // Without its versions, the hint would be taken for another program's.
+            store.place().remove("metadata/version-hint.text")?;
+        }
+        store.place().remove_own("", own)?;
         Ok(())
     }
 

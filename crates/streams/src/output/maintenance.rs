@@ -173,6 +173,28 @@ impl Output {
         locked(&self.keeper).as_ref().map_or(Some(grace), |running| running.keeper.files_stay_for(epoch))
     }
 
+    /// Returns the grace period, or zero if this process does not maintain the store. Does not block.
+    pub(crate) fn grace(&self) -> Duration {
+        locked(&self.maintenance).as_ref().map_or(Duration::ZERO, |maintenance| maintenance.grace)
+    }
+
+    /// Returns the leader epoch that began when the log could last lose records. Does not block.
+    pub(crate) fn first_epoch(&self) -> i32 {
+        self.log.first_epoch()
+    }
+
+    /// Brings the Iceberg tables in the store up to date, if it has any.
+    pub(crate) fn publish_iceberg(&self) -> Result<(), Error> {
+        self.with_keeper(Keeper::publish_iceberg).map(drop)
+    }
+
+    /// Returns whether the store may have changed since the keeper last looked after its Iceberg tables. May wait for a
+    /// running maintenance step.
+    pub(crate) fn may_have_unpublished_changes(&self) -> bool {
+        let mut running = locked(&self.keeper);
+        running.as_mut().is_some_and(|running| running.keeper.has_unpublished_changes())
+    }
+
     /// Runs one maintenance step, records a failure, and returns when to run the next step. [`NextStep::WhenWoken`] means that
     /// nothing is due until the keeper is woken.
     pub(crate) fn run_maintenance_step(&self) -> NextStep {

@@ -151,7 +151,7 @@ impl Output {
         let is_same_sealer = plan.consumer == tables.plan.consumer;
         let newer = LiveTables::new(plan, &store, &self.scratch, &self.log.clock);
         newer.refresh(&log)?;
-        let is_empty = |outlook: &Outlook| outlook.dataset.chunks().is_empty();
+        let is_empty = |outlook: &Outlook| outlook.dataset.shared_chunks().is_empty();
         // The tables of the old plan may not have seen a first chunk that was sealed a moment ago, so refresh them
         // before concluding that nothing has been sealed.
         let has_sealed = || {
@@ -444,7 +444,7 @@ pub(crate) fn ranges_with_erased_rows(
 ) -> Vec<Range<u64>> {
     let mut ranges = Vec::new();
     let Some(last_erased) = erased.last() else { return ranges };
-    for chunk in dataset.chunks().iter().filter(|chunk| chunk.first_transid <= last_erased) {
+    for chunk in dataset.shared_chunks().iter().filter(|chunk| chunk.first_transid <= last_erased) {
         let ids = chunk.first_transid..chunk.last_transid + 1;
         let rows: u64 = chunk.files.values().map(|file| file.rows).sum();
         if rows + erased.count_in(ids.clone()) > ids.end - ids.start {

@@ -130,7 +130,7 @@ impl Output {
         let Some(outlook) = tables.live.outlook(log) else { return Ok(()) };
         let is_directory = tables.store.url().starts_with("file:");
         let missing =
-            locked(&self.file_check).check(&tables.store, is_directory, outlook.dataset.chunks())?;
+            locked(&self.file_check).check(&tables.store, is_directory, outlook.dataset.shared_chunks())?;
         locked(&self.status).missing_files = missing;
         Ok(())
     }

@@ -261,5 +261,5 @@ fn rewritten_bytes(Tables { plan, live, .. }: &Tables, log: &Reader) -> u64 {
     if !table.shape().is_some_and(lacks_pin) {
         return 0;
     }
-    table.sealed_bytes().saturating_mul(PIN_COST) + PIN_BYTES_PER_CHUNK * table.chunks().len() as u64
+    table.sealed_bytes().saturating_mul(PIN_COST) + PIN_BYTES_PER_CHUNK * table.shared_chunks().len() as u64
 }

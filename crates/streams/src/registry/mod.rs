@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use budget::Budget;
+use futures_util::StreamExt;
 use host::{Clock, locked};
 use quantity::show_bytes;
 use sealer::{Objects, Scratch};
@@ -35,6 +36,7 @@ use crate::node::{Node, NodeConfig};
 use crate::output::Output;
 use crate::registry::groups::Groups;
 use crate::stream::background::{TaskSchedule, run_log_tasks, run_output_tasks};
+use crate::task::blocking;
 
 use crate::stream::{NamedStream, SingleLogConfig, Stream};
 use crate::task::Task;
@@ -44,6 +46,10 @@ use crate::task::Task;
 fn active_streams_max() -> usize {
     (host::spare_handles() / 2).clamp(1, 64)
 }
+
+/// How many Iceberg tables a stop publishes at once, and how long it waits for all of them.
+const PUBLISHERS_MAX: usize = 16;
+const PUBLISH_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
 
 /// If more streams than this keep their log files open, a log frees its write buffers after an append above
 /// [`BUFFERED_BYTES_MAX`].
@@ -478,6 +484,20 @@ impl Streams {
             ));
         }
         Some(largest)
+    }
+
+    /// Brings the Iceberg tables in the store up to date before a stop. Gives up after a few seconds, because the next
+    /// start does the same.
+    pub async fn publish_iceberg(&self) {
+        let publish = |output: Arc<Output>| {
+            blocking(move || {
+                Ok::<_, Error>(output.may_have_unpublished_changes().then(|| output.publish_iceberg()))
+            })
+        };
+        let outputs: Vec<_> =
+            locked(&self.0.state).entries.values().flat_map(|entry| entry.stream.outputs()).collect();
+        let all = futures_util::stream::iter(outputs).map(publish).buffer_unordered(PUBLISHERS_MAX).count();
+        let _timed_out = tokio::time::timeout(PUBLISH_TIMEOUT, all).await;
     }
 
     /// Stops the background tasks of all streams, and closes their logs. May block on the disk, but not on a store.

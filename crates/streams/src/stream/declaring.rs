@@ -132,7 +132,7 @@ impl NamedStream {
             |requested: &[Pin]| schema.map(|_| shape.promotions(requested, pins)).unwrap_or_default();
 
         // As before any rewrite, sealing preserves the field ids that engines have seen.
-        let has_chunks = table.as_ref().is_some_and(|table| !table.chunks().is_empty());
+        let has_chunks = table.as_ref().is_some_and(|table| !table.shared_chunks().is_empty());
         let sealed_bytes = table.as_ref().map_or(0, Dataset::sealed_bytes);
         if has_chunks && !promotions(&self.requested_pins()).is_empty() {
             self.ensure_promotion_can_run(sealed_bytes)?;

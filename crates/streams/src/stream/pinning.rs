@@ -148,7 +148,7 @@ impl NamedStream {
             self.ensure_space_for_rewrite(table.sealed_bytes())?;
             // Query engines have already seen the Iceberg field ids of the unsealed records' columns. Sealing those
             // records before the rewrite preserves the ids.
-            if !table.chunks().is_empty() && !self.pending_pins()?.contains(&pin) {
+            if !table.shared_chunks().is_empty() && !self.pending_pins()?.contains(&pin) {
                 output.seal_now()?;
             }
         }
@@ -198,6 +198,8 @@ impl NamedStream {
         output.refresh()?;
         self.adopt_drops_of(output.outlook().as_ref().and_then(|outlook| outlook.dataset.shape()))?;
         output.wake_keeper();
+        // Engines that read the store must lose a dropped column now too. Maintenance reports a failure.
+        let _retried = output.publish_iceberg();
         Ok(())
     }
 

@@ -71,11 +71,15 @@ impl NamedStream {
 
         if let Some(outlook) = self.output.outlook() {
             let table = &outlook.dataset;
-            let sealed: u64 =
-                table.chunks().iter().flat_map(|chunk| chunk.files.values()).map(|file| file.rows).sum();
+            let sealed: u64 = table
+                .shared_chunks()
+                .iter()
+                .flat_map(|chunk| chunk.files.values())
+                .map(|file| file.rows)
+                .sum();
             stats.rows = Some(sealed + outlook.first_unsealed.map_or(0, |first| records_from(&log, first)));
             stats.bytes = table.sealed_bytes();
-            stats.chunks = table.chunks().len();
+            stats.chunks = table.shared_chunks().len();
             stats.misfits = table.shape().map_or(0, sealer::Shape::misfits);
         }
 

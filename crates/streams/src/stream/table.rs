@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use host::locked;
 use rtrans::TransId;
-use sealer::{Dataset, Keeper, Manifest, NewestRows, Shape};
+use sealer::{Dataset, Keeper, NewestRows, Shape, SharedChunk};
 
 use crate::error::Error;
 use crate::log::trim::Trim;
@@ -159,8 +159,8 @@ impl NamedStream {
             return;
         }
         let Some(next) = outlook.first_unsealed else { return };
-        let chunks = outlook.dataset.chunks();
-        let has_rows = |chunk: &&Manifest| chunk.files.values().any(|file| file.rows > 0);
+        let chunks = outlook.dataset.shared_chunks();
+        let has_rows = |chunk: &&SharedChunk| chunk.files.values().any(|file| file.rows > 0);
         let first = chunks.iter().find(has_rows);
         let last = chunks.last();
         // The log may still number its records differently from the table, so the trim point is found by counting the

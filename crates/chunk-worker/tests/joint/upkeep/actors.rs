@@ -147,7 +147,8 @@ impl Site {
             "manifests stay: {manifests:?}"
         );
         for name in iceberg.iter().filter(|name| name.contains("/m-")) {
-            let text = String::from_utf8_lossy(&objects[name]);
+            let entries = inflate_manifest(&objects[name]);
+            let text = String::from_utf8_lossy(&entries);
             let named =
                 text.split("memory://store/").skip(1).filter_map(|rest| rest.split_once("/records.parquet"));
             assert!(
@@ -313,4 +314,14 @@ pub(super) fn follower(site: &Site, gate: &Gate, _: usize) {
         drop(follower);
         sim.kill();
     }
+}
+
+/// Returns the entries of a stored Iceberg manifest. Its one block lies between two sync markers, after two numbers.
+fn inflate_manifest(file: &[u8]) -> Vec<u8> {
+    let (file, marker) = file.split_last_chunk::<16>().unwrap();
+    let block = &file[file.windows(16).position(|window| window == marker).unwrap() + 16..];
+    let deflated = block.splitn(3, |byte| *byte < 0x80).nth(2).unwrap();
+    let mut entries = Vec::new();
+    std::io::copy(&mut flate2::read::DeflateDecoder::new(deflated), &mut entries).unwrap();
+    entries
 }

@@ -146,7 +146,7 @@ impl TestServer {
         });
     }
 
-    /// Returns the files below a directory that contain [`SECRET`]: plain, in hex, or in a Parquet row.
+    /// Returns the files below a directory that contain [`SECRET`]: plain, in hex, in a Parquet row, or in an Iceberg manifest.
     pub(crate) fn files_with_secret(&self, dir: &str) -> Vec<String> {
         let mut files = self.files(dir);
         files.retain(|file| fs::read(self.path(file)).is_ok_and(has_secret));
@@ -162,12 +162,25 @@ fn has_secret(bytes: Vec<u8>) -> bool {
     if find(&bytes, SECRET).is_some() || find(&bytes, &hex::encode(SECRET)).is_some() {
         return true;
     }
+    if bytes.starts_with(b"Obj\x01") && find(&bytes, "deflate").is_some() {
+        return has_secret(inflate_manifest(&bytes));
+    }
     if !(bytes.starts_with(b"PAR1") && bytes.ends_with(b"PAR1")) {
         return false;
     }
     // Batches have one row, because Arrow's debug output omits the middle of a long array.
     let mut rows = ParquetRecordBatchReader::try_new(bytes::Bytes::from(bytes), 1).unwrap();
     rows.any(|row| format!("{:?}", row.unwrap()).contains(SECRET))
+}
+
+/// Returns the entries of a stored Iceberg manifest. Its one block lies between two sync markers, after two numbers.
+fn inflate_manifest(file: &[u8]) -> Vec<u8> {
+    let (file, marker) = file.split_last_chunk::<16>().unwrap();
+    let block = &file[file.windows(16).position(|window| window == marker).unwrap() + 16..];
+    let deflated = block.splitn(3, |byte| *byte < 0x80).nth(2).unwrap();
+    let mut entries = Vec::new();
+    std::io::copy(&mut flate2::read::DeflateDecoder::new(deflated), &mut entries).unwrap();
+    entries
 }
 
 fn find(bytes: &[u8], needle: &str) -> Option<usize> {

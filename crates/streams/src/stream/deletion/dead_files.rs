@@ -12,13 +12,20 @@ use crate::stream::NamedStream;
 
 /// The size of each dead chunk directory. Chunks are immutable, so each is measured once.
 #[derive(Debug, Default)]
-pub(crate) struct DeadFiles(Mutex<Option<HashMap<PathBuf, u64>>>);
+pub(crate) struct DeadFiles(Mutex<Option<Measured>>);
+
+#[derive(Clone, Debug, Default)]
+struct Measured {
+    /// How many of the store's manifests had no live chunk. Sealing does not change that.
+    other_manifests: u64,
+    bytes: HashMap<PathBuf, u64>,
+}
 
 impl DeadFiles {
     /// Returns the total size of the dead chunks. Returns `None` before the first measurement, and for a store in a
     /// bucket, where measuring would cost requests.
     pub(crate) fn bytes(&self) -> Option<u64> {
-        Some(locked(&self.0).as_ref()?.values().sum())
+        Some(locked(&self.0).as_ref()?.bytes.values().sum())
     }
 }
 
@@ -27,9 +34,17 @@ impl NamedStream {
         let NamedStream { state, output, .. } = self;
         let (Some(disk), Some(outlook)) = (state.node.store_disk(), output.outlook()) else { return };
         let table = Path::new(&state.node.config.namespace).join(state.metadata().folder());
-        let live: HashSet<&str> = outlook.dataset.chunks().iter().map(|chunk| chunk.path.as_str()).collect();
-        let last_block = outlook.dataset.chunks().last().map(|chunk| chunk.last_block);
-        let measured = locked(&state.dead_files.0).clone().unwrap_or_default();
+        let chunks = outlook.dataset.shared_chunks();
+        let other_manifests = outlook.dataset.version().saturating_sub(chunks.len() as u64);
+        let mut measured = locked(&state.dead_files.0).clone().unwrap_or_default();
+        if measured.other_manifests == other_manifests {
+            measured.bytes.retain(|path, _| disk.stat(path).is_ok());
+            *locked(&state.dead_files.0) = Some(measured);
+            return;
+        }
+
+        let live: HashSet<&str> = chunks.iter().map(|chunk| chunk.path.as_str()).collect();
+        let last_block = chunks.last().map(|chunk| chunk.last_block);
         let mut dead = HashMap::new();
         for entry in disk.list(&table.join("chunks")).unwrap_or_default() {
             let name = entry.name.to_string_lossy();
@@ -40,9 +55,9 @@ impl NamedStream {
             }
             let path = table.join(chunk);
             let measure = || disk.measure(&path).unwrap_or_default().iter().map(|(_, stat)| stat.len).sum();
-            let bytes = measured.get(&path).copied().unwrap_or_else(measure);
+            let bytes = measured.bytes.get(&path).copied().unwrap_or_else(measure);
             dead.insert(path, bytes);
         }
-        *locked(&state.dead_files.0) = Some(dead);
+        *locked(&state.dead_files.0) = Some(Measured { other_manifests, bytes: dead });
     }
 }

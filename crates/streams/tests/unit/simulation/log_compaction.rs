@@ -388,14 +388,14 @@ fn a_rebuild_without_erased_rows_must_be_confirmed_and_keeps_the_offsets() {
 
 #[test]
 fn a_rebuild_keeps_the_intact_segments_whose_rows_have_expired() {
-    let test = Test::new("cleanup-policy=compact expire=1h");
+    let test = Test::new("cleanup-policy=compact");
     test.send(0..3 * DUE, Some(PADDING));
     test.wait(LAG);
+    test.set("expire=1KiB").unwrap();
+    test.send([3 * DUE], Some(1));
     for _ in 0..4 {
         test.wait(Duration::from_mins(40));
     }
-    test.send([3 * DUE], Some(1));
-    test.wait(Duration::from_mins(40));
     assert_eq!(test.stream().output.snapshot().unwrap().rows("records"), 1);
     test.set("expire=never").unwrap();
     let base = test.stream().load_base().unwrap().unwrap();

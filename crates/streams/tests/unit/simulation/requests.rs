@@ -193,6 +193,8 @@ fn a_chunk_costs_four_puts_and_the_six_reads_that_check_them() {
             "GET manifests",
             "GET epochs",
             "DELETE timelines",
+            // Whether `store iceberg` has turned the table in the bucket on.
+            "GET iceberg",
         ];
         assert_eq!(owner.take_requests(), expected);
     }
@@ -221,7 +223,7 @@ fn a_table_without_a_due_chunk_makes_no_request_but_one_poll_in_ten_minutes() {
 /// Includes compaction, epochs and the deletion of dead files.
 #[test]
 fn four_hours_of_a_busy_stream_stay_within_their_requests() {
-    for (minutes, limits) in [(1, [1030, 2270, 25]), (15, [90, 410, 20])] {
+    for (minutes, limits) in [(1, [1030, 2520, 25]), (15, [90, 435, 24])] {
         let mut owner = Owner::start(minutes * MINUTE);
         // Dead files are first deleted after two hours.
         for _ in 0..120 / minutes {
