@@ -57,6 +57,9 @@ use crate::supervisor::Supervisor;
 /// a crash, which loses no data.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(1500);
 
+/// How long a stop waits for the Iceberg tables in the store.
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// The timeout for writing the handover (which lets a standby take over at once) to the journal, counted from the stop
 /// signal.
 const HANDOVER_TIMEOUT: Duration = Duration::from_millis(8500);
@@ -227,7 +230,8 @@ async fn serve(
         listening.as_mut().await;
     }
     if result.is_ok() {
-        tokio::join!(write_handover(&server, stopped_at), server.streams.publish_iceberg(), listening);
+        let published = timeout(PUBLISH_TIMEOUT, server.streams.publish_iceberg());
+        let _finished = tokio::join!(write_handover(&server, stopped_at), published, listening);
     }
 
     drop(timeout(CLOSE_TIMEOUT, run_on_supervisor(&supervisor, Supervisor::close)).await);

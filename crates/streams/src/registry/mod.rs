@@ -47,9 +47,8 @@ fn active_streams_max() -> usize {
     (host::spare_handles() / 2).clamp(1, 64)
 }
 
-/// How many Iceberg tables a stop publishes at once, and how long it waits for all of them.
+/// How many Iceberg tables a stop publishes at once.
 const PUBLISHERS_MAX: usize = 16;
-const PUBLISH_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
 
 /// If more streams than this keep their log files open, a log frees its write buffers after an append above
 /// [`BUFFERED_BYTES_MAX`].
@@ -486,8 +485,8 @@ impl Streams {
         Some(largest)
     }
 
-    /// Brings the Iceberg tables in the store up to date before a stop. Gives up after a few seconds, because the next
-    /// start does the same.
+    /// Brings the Iceberg tables in the store up to date before a stop. Errors are ignored, because the next start does
+    /// the same.
     pub async fn publish_iceberg(&self) {
         let publish = |output: Arc<Output>| {
             blocking(move || {
@@ -496,8 +495,7 @@ impl Streams {
         };
         let outputs: Vec<_> =
             locked(&self.0.state).entries.values().flat_map(|entry| entry.stream.outputs()).collect();
-        let all = futures_util::stream::iter(outputs).map(publish).buffer_unordered(PUBLISHERS_MAX).count();
-        let _timed_out = tokio::time::timeout(PUBLISH_TIMEOUT, all).await;
+        futures_util::stream::iter(outputs).map(publish).buffer_unordered(PUBLISHERS_MAX).count().await;
     }
 
     /// Stops the background tasks of all streams, and closes their logs. May block on the disk, but not on a store.

@@ -1,6 +1,6 @@
 //! Tests of the consumer protocol, with clients that follow KIP-848.
 
-use host::sim::{Random, repetitions};
+use host::sim::Random;
 
 use super::*;
 
@@ -89,7 +89,7 @@ impl Cluster {
 
 #[test]
 fn no_partition_has_two_holders_through_joins_leaves_lost_responses_and_restarts() {
-    for seed in 0..repetitions(200, 5000) {
+    for seed in 0..1000 {
         println!("seed {seed}");
         let mut random = Random::new(seed);
         let mut cluster = Cluster::with_partitions(7);

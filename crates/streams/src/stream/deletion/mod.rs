@@ -7,4 +7,5 @@ pub(crate) mod erasure;
 mod merging;
 pub(super) mod requests;
 mod reverted_keys;
+mod scans;
 pub(crate) mod unreadable;

@@ -4,7 +4,7 @@ use std::ops::{ControlFlow, Range};
 use std::sync::{Arc, Mutex, Weak};
 
 use host::locked;
-use rtrans::{Reader, RecordBatch, TransId};
+use rtrans::{Reader, TransId};
 use sealer::SealedTables;
 use tokio::sync::OwnedMutexGuard;
 
@@ -23,7 +23,6 @@ use crate::metadata::start_offsets::StartOffsets;
 use crate::task::blocking;
 
 use crate::stream::NamedStream;
-use crate::stream::deletion::unreadable::UnreadableRecords;
 
 /// Receives records in order. After `Break`, the record counts as not visited.
 pub type Visit<'a> = &'a mut dyn FnMut(TopicRecord<'_>) -> Result<ControlFlow<()>, Error>;
@@ -105,42 +104,6 @@ impl Topic {
         Ok(offsets)
     }
 
-    /// Iterates over the log, and skips corrupt records that an operator has marked as lost. Clients treat the offset gaps
-    /// like those of compaction.
-    pub fn batches(
-        &self,
-        unreadable: &UnreadableRecords,
-        ids: Range<TransId>,
-    ) -> impl Iterator<Item = Result<RecordBatch, rtrans::Error>> {
-        skipping_lost(self.log.batches(ids.clone()), unreadable, ids.end)
-    }
-
-    /// Visits the records `ids` of the log, the erased ones too. Returns the position at which it has stopped.
-    ///
-    /// # Errors
-    /// Those of the log, and of `visit`.
-    pub fn visit_log(
-        &self,
-        unreadable: &UnreadableRecords,
-        ids: Range<TransId>,
-        visit: Visit<'_>,
-    ) -> Result<IndexEntry, Error> {
-        let mut position = self.entry_at(ids.start)?;
-        for batch in skipping_lost(self.log.batches(ids.clone()).in_passing(), unreadable, ids.end) {
-            let batch = batch.map_err(into_retryable)?;
-            self.skip_lost(&mut position, batch.first())?;
-            for record in batch.records() {
-                let (partition, offset) = position.partition_and_offset(record);
-                if visit(TopicRecord::new(record, partition, offset))?.is_break() {
-                    return Ok(position);
-                }
-                position.advance_past(record.id, partition, offset);
-            }
-        }
-        self.skip_lost(&mut position, ids.end)?;
-        Ok(position)
-    }
-
     /// Returns the range of record ids in the log.
     pub fn ids(&self) -> Range<TransId> {
         self.index.ids()
@@ -194,26 +157,9 @@ impl Topic {
     }
 }
 
-fn skipping_lost(
-    mut batches: rtrans::Batches,
-    unreadable: &UnreadableRecords,
-    end: TransId,
-) -> impl Iterator<Item = Result<RecordBatch, rtrans::Error>> {
-    std::iter::from_fn(move || {
-        loop {
-            let first = batches.position()?;
-            let batch = batches.next()?;
-            let last = batches.position().unwrap_or(end).min(end).previous().filter(|last| *last >= first);
-            if batch.is_ok() || !last.is_some_and(|last| unreadable.covers(first..=last)) {
-                return Some(batch);
-            }
-        }
-    })
-}
-
 /// Makes a log read error retryable if a concurrent trim or rollback caused it. Such an error does not mean that the
 /// client's offset is invalid.
-fn into_retryable(error: rtrans::Error) -> Error {
+pub(crate) fn into_retryable(error: rtrans::Error) -> Error {
     match error {
         rtrans::Error::Trimmed { .. }
         | rtrans::Error::RolledBack { .. }
