@@ -153,7 +153,9 @@ impl Dataset {
         let Lineage { snapshots, mut objects, .. } = lineage;
         let metadata = metadata(table, location, &schema, snapshots, id, sequence);
         let text = metadata.to_string();
-        let metadata_name = format!("{dir}/{sequence:05}-{}.metadata.json", uuid(&text));
+        // ClickHouse needs a version that fits in 32 bits. The UUID keeps the names apart.
+        let version = (sequence - manifests.sequence_offset) % (1 << 31);
+        let metadata_name = format!("{dir}/{version:05}-{}.metadata.json", uuid(&text));
 
         objects.push((format!("{dir}/{PLACEHOLDER_LIST_NAME}"), placeholder_list().into()));
         objects.push((metadata_name.clone(), text.into()));

@@ -19,7 +19,7 @@ use crate::number;
 use crate::turns::{Fate, Gate, Turns};
 use crate::upkeep::actors::{Site, compactor, eraser, follower, keeper, query, sealer};
 
-const SEEDS: u64 = 12;
+const SEEDS: u64 = 20;
 
 /// How many seconds the faults last, and how long the calm after them is.
 const SECONDS: u64 = 700;
