@@ -52,7 +52,7 @@ CALLS = {
 }
 
 # These requests change nothing that is stored: they read, they log in, or they concern the members of a group, which go on without their file.
-HARMLESS_KEYS = {1, 2, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 22, 23, 32, 36, 60}
+HARMLESS_KEYS = {1, 2, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 22, 23, 32, 35, 36, 60, 68, 69}
 
 
 def offered_keys() -> set[int]:

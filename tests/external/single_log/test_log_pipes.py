@@ -29,7 +29,7 @@ def test_a_record_is_done_when_the_command_has_succeeded(log, place):
     failed = log.run("tail", "--consumer", "billing", "--exec", work, code=1)
     assert "record 14" in failed.stderr and "exit status: 3" in failed.stderr, failed
     assert log.consumers()["billing"]["position"] == 13
-    log.run("tail", "--consumer", "billing", "--exec", work.replace("14", "0"))
+    log.run("tail", "--consumer", "billing", "--exec", work.replace("!= 14", "!= 0"))
     assert (place / "done").read_text().splitlines() == [f"{number}:{number}" for number in range(1, 21)]
 
 
