@@ -132,8 +132,8 @@ def test_what_a_cell_cannot_show_is_kept_and_its_column_is_named(daemon: Daemon)
         {"ratio": "-Infinity", "far": "0000-12-31", "never": "0000-12-31T23:59:59.999999"},
         {"never": "+10000-01-01T00:00:00.000000"},
     ]
-    assert parsed(loaded["_exact"]) == [{"nanos": "999", "tags": []}, {"nanos": "789", "tags": [None]}, None]
-    assert (loaded["nothing"].null_count, loaded["tags"].to_pylist()) == (3, [[], None, ["a"]])
+    assert parsed(loaded["_exact"]) == [{"nanos": "999", "tags": []}, {"nanos": "789", "tags": {"0": None}}, None]
+    assert (loaded["nothing"].null_count, loaded["tags"].to_pylist()) == (3, [[], [None], ["a"]])
     assert repr(loaded["ratio"].to_pylist()) == "[None, None, -0.0]"
     assert loaded["nanos"].cast(pa.int64()).to_pylist() == [-1, 1772357400123456, 1]
     assert loaded["huge"].to_pylist() == ["-" + "9" * 50 + ".5", "1.0", None]
