@@ -23,8 +23,8 @@ const LISTING_INTERVAL: Duration = Duration::from_mins(1);
 const STALL_THRESHOLD: Duration = Duration::from_secs(6);
 
 /// How often an owner with a journal reads its own claim, which a restore of the store removes. It is below the
-/// failover timeout, so the owner notices before a server that starts on the restored store can take over.
-const OWN_CLAIM_INTERVAL: Duration = Duration::from_secs(3);
+/// short failover timeout, so an owner that has stalled for that long notices its successor even without the old claims.
+const OWN_CLAIM_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What to do if another server owns the namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
