@@ -42,6 +42,8 @@ pub struct ReadOptions {
     pub csv: CsvOptions,
     /// With [`Format::Lines`], the lines that begin a record. The others continue one.
     pub multiline: Option<FirstLine>,
+    /// Whether NUL bytes at the start are ignored. A log file has them if it was truncated while its writer kept its offset.
+    pub skips_leading_nuls: bool,
     /// Whether the input may still grow, so that a last record without its end is left out.
     pub may_grow: bool,
     /// Whether the writer of such an input has paused, so that a log event with complete lines has ended.

@@ -40,4 +40,4 @@ pub use crate::json::is_json_object;
 pub use crate::json_string::push_json_string;
 pub use crate::lines::FirstLine;
 pub use crate::media_type::MediaType;
-pub use crate::records::RecordReader;
+pub use crate::records::{Checkpoint, RecordReader};

@@ -7,7 +7,7 @@ use regex::bytes::Regex;
 
 use crate::error::Error;
 use crate::json::is_json_object;
-use crate::window::Window;
+use crate::window::{LineEnds, Window};
 
 /// The lines that would make a record longer than this begin another one.
 const JOINED_BYTES_MAX: usize = 1 << 20;
@@ -27,16 +27,15 @@ static JAVA_HEADER: LazyLock<Regex> = LazyLock::new(|| {
 pub struct FirstLine(Regex);
 
 /// Joins the lines of each log event.
-pub(crate) struct MultilineReader<'a> {
+#[derive(Clone, Debug)]
+pub(crate) struct MultilineReader {
     first_line: FirstLine,
     record: Vec<u8>,
     /// The line that has ended the last record, and begins the next.
     next: Vec<u8>,
     /// Until a first line is seen, each line is a record.
     has_seen_first_line: bool,
-    is_paused: bool,
-    /// Waits a moment, and returns whether no more input has arrived.
-    pub(crate) is_idle: Option<Box<dyn FnMut() -> bool + 'a>>,
+    pub(crate) is_paused: bool,
 }
 
 impl FromStr for FirstLine {
@@ -56,15 +55,14 @@ impl FirstLine {
     }
 }
 
-impl<'a> MultilineReader<'a> {
-    pub(crate) fn new(first_line: FirstLine, is_paused: bool) -> MultilineReader<'a> {
+impl MultilineReader {
+    pub(crate) fn new(first_line: FirstLine, is_paused: bool) -> MultilineReader {
         MultilineReader {
             first_line,
             record: Vec::new(),
             next: Vec::new(),
             has_seen_first_line: false,
             is_paused,
-            is_idle: None,
         }
     }
 
@@ -100,13 +98,13 @@ impl<'a> MultilineReader<'a> {
         let mut line_breaks = 1;
         let mut is_cut = false;
         loop {
-            if window.buffered().is_empty() && self.is_idle.as_mut().is_some_and(|is_idle| is_idle()) {
+            if window.buffered().is_empty() && window.is_idle.as_mut().is_some_and(|is_idle| is_idle()) {
                 return Ok(true);
             }
             if !advance_line(window)? {
                 return Ok((self.is_paused && !is_cut) || !window.leaves_record_open());
             }
-            is_cut = !window.record().ends_with(b"\n") && window.leaves_record_open();
+            is_cut = !has_line_end(window) && window.leaves_record_open();
             let line = strip_line_ending(window.record());
             if line.trim_ascii().is_empty() {
                 line_breaks += 1;
@@ -131,7 +129,7 @@ pub(crate) fn next_line<'a>(window: &'a mut Window<'_>) -> Result<Option<&'a [u8
         if window.record().trim_ascii().is_empty() {
             continue;
         }
-        if !window.record().ends_with(b"\n") && window.leaves_record_open() {
+        if !has_line_end(window) && window.leaves_record_open() {
             break;
         }
         return Ok(Some(strip_line_ending(window.record())));
@@ -143,9 +141,12 @@ pub(crate) fn next_line<'a>(window: &'a mut Window<'_>) -> Result<Option<&'a [u8
 pub(crate) fn advance_line(window: &mut Window<'_>) -> Result<bool, Error> {
     window.begin_record();
     while window.peek().is_some() {
-        let end = memchr::memchr(b'\n', window.buffered());
+        let end = match window.line_ends {
+            LineEnds::LineFeed => memchr::memchr(b'\n', window.buffered()),
+            _ => memchr::memchr2(b'\n', b'\r', window.buffered()),
+        };
         window.advance(end.map_or(window.buffered().len(), |end| end + 1));
-        if end.is_some() {
+        if end.is_some() && ends_line(window) {
             break;
         }
     }
@@ -154,7 +155,36 @@ pub(crate) fn advance_line(window: &mut Window<'_>) -> Result<bool, Error> {
     Ok(!window.record().is_empty())
 }
 
+/// Returns whether the LF or CR before the cursor ends the line. The first line that is not blank sets [`LineEnds`].
+fn ends_line(window: &mut Window<'_>) -> bool {
+    let is_line_feed = window.record().ends_with(b"\n");
+    let line_ends = window.line_ends;
+    match line_ends {
+        LineEnds::LineFeed => true,
+        LineEnds::LineFeedOrCarriageReturn => is_line_feed || window.peek() != Some(b'\n'),
+        LineEnds::Undecided if window.record().trim_ascii().is_empty() => is_line_feed,
+        LineEnds::Undecided if is_line_feed => {
+            window.line_ends = LineEnds::LineFeed;
+            true
+        }
+        LineEnds::Undecided if matches!(window.peek(), None | Some(b'\n' | b'\r')) => false,
+        LineEnds::Undecided => {
+            window.line_ends = LineEnds::LineFeedOrCarriageReturn;
+            true
+        }
+    }
+}
+
+fn has_line_end(window: &Window<'_>) -> bool {
+    match window.record().last() {
+        Some(b'\r') => window.line_ends == LineEnds::LineFeedOrCarriageReturn,
+        last => last == Some(&b'\n'),
+    }
+}
+
 fn strip_line_ending(line: &[u8]) -> &[u8] {
-    let line = line.strip_suffix(b"\n").unwrap_or(line);
-    line.strip_suffix(b"\r").unwrap_or(line)
+    if let Some(line) = line.strip_suffix(b"\n") {
+        return line.strip_suffix(b"\r").unwrap_or(line);
+    }
+    line.split_at(line.iter().rposition(|byte| *byte != b'\r').map_or(0, |last| last + 1)).0
 }

@@ -64,6 +64,11 @@ fn nested_end(from: &[u8]) -> Option<usize> {
 }
 
 fn string_end(from: &[u8], mut at: usize) -> Option<usize> {
+    // Most keys end before a vectorized search has started.
+    let short = from.get(at + 1..)?.iter().take(16).position(|byte| matches!(byte, b'"' | b'\\'));
+    if let Some(len) = short.filter(|len| from.get(at + 1 + len) == Some(&b'"')) {
+        return Some(at + len + 2);
+    }
     loop {
         at += 1 + memchr::memchr2(b'"', b'\\', from.get(at + 1..)?)?;
         if from.get(at) == Some(&b'"') {

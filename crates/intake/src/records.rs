@@ -15,7 +15,7 @@ use crate::export::Export;
 use crate::format::{DeclaredFormat, Format, ReadOptions};
 use crate::json::{BYTE_ORDER_MARK, JsonReader};
 use crate::lines::{MultilineReader, advance_line, next_line};
-use crate::window::Window;
+use crate::window::{Position, Window};
 
 /// The number of bytes needed to detect the compression and the encoding.
 const MAGIC_BYTES: usize = 4;
@@ -28,18 +28,28 @@ const HEAD_BYTES: usize = 1 << 10;
 /// A record is returned as soon as its last byte arrives, so reading from a slow pipe adds no latency.
 pub struct RecordReader<'a> {
     window: Window<'a>,
-    reader: FormatReader<'a>,
+    reader: FormatReader,
     unwrapper: Option<Unwrapper>,
     /// Set by the header or the first record, if the input is an export of a table.
     export: Option<Export>,
     may_be_export: bool,
+    /// Whether the window has the input's own bytes, neither decompressed nor transcoded.
+    is_verbatim: bool,
 }
 
-enum FormatReader<'a> {
+/// The state of a reader between two records, from which [`RecordReader::resume`] continues.
+#[derive(Clone, Debug)]
+pub struct Checkpoint {
+    position: Position,
+    reader: FormatReader,
+}
+
+#[derive(Clone, Debug)]
+enum FormatReader {
     Json(JsonReader),
     Csv(Box<CsvReader>),
     Lines,
-    Multiline(MultilineReader<'a>),
+    Multiline(MultilineReader),
 }
 
 impl<'a> RecordReader<'a> {
@@ -68,13 +78,15 @@ impl<'a> RecordReader<'a> {
         record_bytes_max: usize,
     ) -> Result<RecordReader<'a>, Error> {
         let (head, input) = peek(Box::new(input))?;
-        let (head, input) = match Compression::detect(&head) {
+        let compression = Compression::detect(&head);
+        let (head, input) = match compression {
             Some(compression) => peek(compression.reader(input)?)?,
             None => (head, input),
         };
 
         let charset = options.charset.map(|charset| charset.0).or(declared.charset);
-        let input = match detect::encoding(&head).or(charset).filter(|encoding| *encoding != UTF_8) {
+        let encoding = detect::encoding(&head).or(charset).filter(|encoding| *encoding != UTF_8);
+        let input = match encoding {
             Some(encoding) => Box::new(
                 DecodeReaderBytesBuilder::new().encoding(Some(encoding)).bom_override(true).build(input),
             ),
@@ -82,6 +94,9 @@ impl<'a> RecordReader<'a> {
         };
 
         let mut window = Window::new(input, record_bytes_max);
+        if options.skips_leading_nuls && head.starts_with(&[0; MAGIC_BYTES]) {
+            skip_nuls(&mut window)?;
+        }
         if window
             .fill_until(|head| head.len() >= MAGIC_BYTES || head.contains(&b'\n'))
             .starts_with(BYTE_ORDER_MARK)
@@ -89,19 +104,53 @@ impl<'a> RecordReader<'a> {
             window.advance(BYTE_ORDER_MARK.len());
         }
         window.may_grow = options.may_grow;
+        let begins_like_html =
+            options.skipped_lines > 0 && detect::is_html(window.fill_until(detect::has_line));
         for _ in 0..options.skipped_lines {
             if !advance_line(&mut window)? {
                 break;
             }
         }
 
-        let reader = FormatReader::choose(&mut window, declared.format, options)?;
+        let reader = FormatReader::choose(&mut window, declared.format, options, begins_like_html)?;
         let export = match &reader {
             FormatReader::Csv(csv) => csv.export(),
             _ => None,
         };
         let may_be_export = matches!(reader, FormatReader::Json(_));
-        Ok(RecordReader { window, reader, unwrapper: None, export, may_be_export })
+        let is_verbatim = compression.is_none() && encoding.is_none();
+        Ok(RecordReader { window, reader, unwrapper: None, export, may_be_export, is_verbatim })
+    }
+
+    /// Continues an earlier read of an input that has grown since. `input` begins at [`Checkpoint::offset`], and `options`
+    /// may differ only in what they say about its end.
+    pub fn resume(
+        input: impl Read + 'a,
+        checkpoint: &Checkpoint,
+        options: &ReadOptions,
+        record_bytes_max: usize,
+    ) -> RecordReader<'a> {
+        let mut window = Window::resume(Box::new(input), record_bytes_max, checkpoint.position);
+        window.may_grow = options.may_grow;
+        let mut reader = checkpoint.reader.clone();
+        if let FormatReader::Multiline(lines) = &mut reader {
+            lines.is_paused = options.is_paused;
+        }
+        RecordReader {
+            window,
+            reader,
+            unwrapper: None,
+            export: None,
+            may_be_export: false,
+            is_verbatim: true,
+        }
+    }
+
+    /// Returns the state before the next record, unless the input can be read only from its start.
+    pub fn checkpoint(&self) -> Option<Checkpoint> {
+        let is_plain = self.unwrapper.is_none() && self.export.is_none() && !self.may_be_export;
+        let position = self.window.position().filter(|_| self.is_verbatim && is_plain)?;
+        Some(Checkpoint { position, reader: self.reader.clone() })
     }
 
     /// Applies the column types from an earlier pass over the same input.
@@ -116,9 +165,7 @@ impl<'a> RecordReader<'a> {
     /// Ends a multi-line record when `is_idle`, which may wait a moment, says that no more input has arrived.
     #[must_use]
     pub fn with_idle_check(mut self, is_idle: impl FnMut() -> bool + 'a) -> RecordReader<'a> {
-        if let FormatReader::Multiline(lines) = &mut self.reader {
-            lines.is_idle = Some(Box::new(is_idle));
-        }
+        self.window.is_idle = Some(Box::new(is_idle));
         self
     }
 
@@ -226,13 +273,20 @@ impl<'a> RecordReader<'a> {
     }
 }
 
+impl Checkpoint {
+    /// Returns how many bytes of the input precede it.
+    pub fn offset(&self) -> u64 {
+        self.position.offset
+    }
+}
+
 impl Debug for RecordReader<'_> {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         write!(out, "Records({:?}, line {})", self.format(), self.window.line())
     }
 }
 
-impl<'a> FormatReader<'a> {
+impl FormatReader {
     fn next<'r>(&'r mut self, window: &'r mut Window<'_>) -> Result<Option<&'r [u8]>, Error> {
         match self {
             FormatReader::Json(json) => json.next(window),
@@ -246,7 +300,8 @@ impl<'a> FormatReader<'a> {
         window: &mut Window<'_>,
         format: Format,
         options: &ReadOptions,
-    ) -> Result<FormatReader<'a>, Error> {
+        begins_like_html: bool,
+    ) -> Result<FormatReader, Error> {
         if format == Format::Json {
             detect::ensure_text(window.buffered())?;
             return Ok(FormatReader::Json(JsonReader::default()));
@@ -255,7 +310,14 @@ impl<'a> FormatReader<'a> {
         let head = window.fill_until(detect::has_line);
         detect::ensure_text(head)?;
         let is_json = detect::is_json(head);
+        let is_html = begins_like_html || detect::is_html(head);
         Ok(match format {
+            Format::Csv if is_html => {
+                return Err(Error::Unsupported(
+                    "the input is an HTML page, such as a login or error page, and not CSV: download it again"
+                        .to_owned(),
+                ));
+            }
             Format::Csv if is_json && head.trim_ascii_start().starts_with(b"{") => {
                 return Err(Error::Malformed(
                     "line 1: the input is JSON, but its name or type says CSV".to_owned(),
@@ -268,7 +330,7 @@ impl<'a> FormatReader<'a> {
             }
             Format::Csv => FormatReader::Csv(Box::new(CsvReader::open(window, options)?)),
             Format::Unknown => {
-                if looks_like_csv(window) {
+                if !is_html && looks_like_csv(window) {
                     FormatReader::Csv(Box::new(CsvReader::open(window, options)?))
                 } else {
                     FormatReader::Lines
@@ -280,6 +342,21 @@ impl<'a> FormatReader<'a> {
             _ => FormatReader::Lines,
         })
     }
+}
+
+/// Advances to the first byte that is not NUL. Fails if there is none, as in a download that has not begun.
+fn skip_nuls(window: &mut Window<'_>) -> Result<(), Error> {
+    while window.peek() == Some(0) {
+        let buffered = window.buffered();
+        window.advance(buffered.iter().position(|byte| *byte != 0).unwrap_or(buffered.len()));
+        window.begin_record();
+    }
+    window.count_lines(0);
+    window.check(0)?;
+    if window.peek().is_none() {
+        return Err(Error::Unsupported("the input is binary: it has only NUL bytes".to_owned()));
+    }
+    Ok(())
 }
 
 /// Returns the first bytes, and a reader that still yields the whole input.

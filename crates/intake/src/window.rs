@@ -29,9 +29,29 @@ pub(crate) struct Window<'a> {
     pub(crate) may_grow: bool,
     /// Whether such a record was left out.
     pub(crate) has_open_record: bool,
+    pub(crate) line_ends: LineEnds,
+    /// Waits a moment, and returns whether no more input has arrived.
+    pub(crate) is_idle: Option<Box<dyn FnMut() -> bool + 'a>>,
     /// An error from refilling the buffer. The parser sees it as the end of the input until it calls `check`, so that
     /// `peek` need not return a `Result`.
     deferred_error: Option<Error>,
+}
+
+/// The bytes that end a line of text. The first line decides, so a CR within a later line of a Unix file stays text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LineEnds {
+    Undecided,
+    LineFeed,
+    LineFeedOrCarriageReturn,
+}
+
+/// What a window knows about the bytes before its cursor.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Position {
+    pub(crate) offset: u64,
+    line: u64,
+    line_start: u64,
+    line_ends: LineEnds,
 }
 
 impl<'a> Window<'a> {
@@ -49,8 +69,32 @@ impl<'a> Window<'a> {
             has_ended: false,
             may_grow: false,
             has_open_record: false,
+            line_ends: LineEnds::Undecided,
+            is_idle: None,
             deferred_error: None,
         }
+    }
+
+    /// Continues where another window was. `input` begins at that position.
+    pub(crate) fn resume(
+        input: Box<dyn Read + 'a>,
+        record_bytes_max: usize,
+        position: Position,
+    ) -> Window<'a> {
+        let Position { offset, line, line_start, line_ends } = position;
+        Window {
+            discarded_bytes: offset,
+            line,
+            line_start,
+            line_ends,
+            ..Window::new(input, record_bytes_max)
+        }
+    }
+
+    /// Returns `None` once the end of the input was seen, because a parser may have acted on that.
+    pub(crate) fn position(&self) -> Option<Position> {
+        let Window { line, line_start, line_ends, .. } = *self;
+        (!self.has_ended).then(|| Position { offset: self.offset(), line, line_start, line_ends })
     }
 
     /// Returns the next byte without consuming it. Blocks if the buffer is empty.

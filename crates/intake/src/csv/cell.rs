@@ -50,6 +50,10 @@ impl CellKind {
         let is_integer = digits == 1 || (digits > 1 && !text.starts_with('0'));
         match text.as_bytes().get(digits..)? {
             [] if is_integer && digits != 4 => Some(CellKind::Integer),
+            // A hexadecimal id. An `e` could begin an exponent.
+            [next, ..] if digits > 0 && next.is_ascii_alphabetic() && !b"eE".contains(next) => {
+                Some(CellKind::Text)
+            }
             [b'.', fraction @ ..] if is_integer && ![0, 3].contains(&fraction.len()) => {
                 fraction.iter().all(u8::is_ascii_digit).then_some(CellKind::DecimalPoint)
             }
@@ -103,7 +107,11 @@ impl CellKind {
 /// trimmed cell.
 pub(super) fn respell_number(text: &str, written: CellKind) -> Option<(String, CellKind)> {
     let may_be_number = matches!(written, CellKind::Formatted | CellKind::DigitString | CellKind::Text)
-        && text.starts_with(|first: char| first.is_ascii_digit() || ".,+-\u{2212}".contains(first));
+        && match text.as_bytes() {
+            [b'0'..=b'9', .., last] => *last == b'.',
+            [b'.' | b',' | b'+' | b'-', ..] => true,
+            _ => text.starts_with('\u{2212}'),
+        };
     if !may_be_number {
         return None;
     }
@@ -132,6 +140,13 @@ pub(super) fn respell_number(text: &str, written: CellKind) -> Option<(String, C
 
 /// Writes a numeric cell as a JSON number, without thousands separators.
 pub(super) fn write_number(record: &mut Vec<u8>, text: &str, decimal_separator: u8) {
+    let is_json = |byte: u8| byte.is_ascii_digit() || (byte == b'.' && decimal_separator == b'.');
+    if matches!(text.as_bytes(), [b'0'..=b'9'] | [b'0'..=b'9', .., b'0'..=b'9']) && text.bytes().all(is_json)
+    {
+        record.extend_from_slice(text.as_bytes());
+        return;
+    }
+
     // Numbers in the standard spelling start and end with a digit.
     let is_digit = |ch: char| ch.is_ascii_digit();
     let is_standard = text.trim_start_matches('-').starts_with(is_digit) && text.ends_with(is_digit);
@@ -217,7 +232,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(20_000))]
         #[test]
-        fn the_fast_path_agrees_with_the_rule(text in "[012]{0,5}[.,]?[01]{0,4}|[nNaAULtrue/]{1,6}|[0-9]{0,4}-[0-9e]{2}-01 09:3") {
+        fn the_fast_path_agrees_with_the_rule(text in "[012]{0,5}[.,]?[01]{0,4}|[nNaAULtrue/]{1,6}|[0-9]{1,3}[a-fE][0-9a-f]{0,3}|[0-9]{0,4}-[0-9e]{2}-01 09:3") {
             prop_assert_eq!(CellKind::classify(&text), CellKind::classify_any(&text));
         }
     }

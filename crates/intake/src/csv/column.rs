@@ -105,6 +105,11 @@ impl Column {
         !self.is_empty() && !self.written_kinds.has_only_missing()
     }
 
+    /// Returns whether the table gets a column for it.
+    pub(super) fn is_needed(&self) -> bool {
+        !self.is_system && (self.has_values() || !self.is_unnamed)
+    }
+
     /// Records a trimmed cell that is not blank. Returns whether that may change the file's [`Locale`].
     pub(super) fn observe(&mut self, text: &str, line: u64) -> bool {
         let evidence = |column: &Column| {

@@ -10,6 +10,7 @@ use crate::csv::column::{Column, Locale, Target};
 use crate::csv::date::{Date, Format};
 use crate::csv::dates::{Reading, format_of};
 use crate::csv::kinds::JsonType;
+use crate::json_string::push_json_string;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Conversion {
@@ -126,7 +127,10 @@ impl Conversion {
                     (Some(date @ Date { format: Format::Numeric { .. }, .. }), Some(is_month_first)) => {
                         date.write_rfc_3339(is_month_first, out)
                     }
-                    _ => serde_json::to_writer(out, text).map_err(Into::into),
+                    _ => {
+                        push_json_string(out, text.as_bytes());
+                        Ok(())
+                    }
                 };
                 result.expect("a string can be written to memory");
             }

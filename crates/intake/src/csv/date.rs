@@ -84,7 +84,13 @@ struct Digits {
 impl Date {
     /// Parses a trimmed cell.
     pub(super) fn parse(text: &str) -> Option<Date> {
-        if !(BYTES_MIN..=BYTES_MAX).contains(&text.len()) {
+        // Every date has a separator after its first word or number, which most other text lacks.
+        let separator = text.bytes().find(|byte| !byte.is_ascii_alphanumeric());
+        let may_be_date = matches!(
+            (text.bytes().next(), separator),
+            (Some(b'0'..=b'9'), Some(b'-' | b'/' | b'.' | b' ')) | (Some(b'A'..=b'z'), Some(b' ' | b','))
+        );
+        if !(may_be_date && (BYTES_MIN..=BYTES_MAX).contains(&text.len())) {
             return None;
         }
         let mut scanner = Scanner(text);
@@ -284,7 +290,10 @@ impl Scanner<'_> {
         let len = self.0.bytes().take_while(u8::is_ascii_digit).count();
         let (digits, rest) = self.0.split_at_checked(len).filter(|_| lengths.contains(&len))?;
         self.0 = rest;
-        Some(Digits { value: digits.parse().ok()?, len })
+        Some(Digits {
+            value: digits.bytes().fold(0, |value, digit| 10 * value + u32::from(digit - b'0')),
+            len,
+        })
     }
 
     /// Reads one of the names, or its first three letters. Returns its position, counted from 1.

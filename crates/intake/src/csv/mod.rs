@@ -41,7 +41,7 @@ const TITLE_CHARS_MAX: usize = 120;
 const JSON_BYTES_PER_BYTE: usize = 6;
 const JSON_BYTES_PER_CELL: usize = 32;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct CsvReader {
     rows: RowReader,
     /// The header cells before empty and duplicate names are replaced. Used to detect repeated headers in concatenated
@@ -198,7 +198,7 @@ impl CsvReader {
                 cells = cells.iter().map(|cell| cell.trim().to_owned().into()).collect();
             }
 
-            let trimmed = cells.iter().map(|cell| cell.trim_start_matches('\u{feff}').trim());
+            let trimmed = cells.iter().map(|cell| trim(cell.trim_start_matches('\u{feff}')));
             if self.header.len() > 1 && trimmed.eq(self.header.iter().map(String::as_str)) {
                 self.first_repeated_header_line.get_or_insert(line);
                 continue;
@@ -224,10 +224,8 @@ impl CsvReader {
                 let position = observe(&mut self.types, &cells, window.record(), line);
                 self.name_among_values = self.name_among_values.or(position);
                 self.writers.clear();
-                let is_total = |cell: &Cow<'_, str>| {
-                    TOTAL_LABELS.iter().any(|word| cell.trim().eq_ignore_ascii_case(word))
-                };
-                self.total_line = cells.first().is_some_and(is_total).then_some(line);
+                let is_total = |label: &str| TOTAL_LABELS.iter().any(|word| label.eq_ignore_ascii_case(word));
+                self.total_line = cells.first().is_some_and(|cell| is_total(trim(cell))).then_some(line);
             }
 
             if JSON_BYTES_PER_BYTE * window.record().len() + self.overhead_bytes < unconverted_bytes {
@@ -341,7 +339,7 @@ fn observe(types: &mut ColumnTypes, cells: &[Cow<'_, str>], row: &[u8], line: u6
     let mut affects_locale = false;
     let mut name_among_values = None;
     for (position, (column, cell)) in types.columns.iter_mut().zip(cells).enumerate() {
-        let text = cell.trim();
+        let text = trim(cell);
         if text.is_empty() || column.is_system {
             continue;
         }
@@ -355,6 +353,15 @@ fn observe(types: &mut ColumnTypes, cells: &[Cow<'_, str>], row: &[u8], line: u6
         types.update_locale();
     }
     name_among_values
+}
+
+/// Like [`str::trim`], and faster for the usual cell without white space at its ends.
+#[inline]
+fn trim(cell: &str) -> &str {
+    match cell.as_bytes() {
+        [first, .., last] if first.is_ascii_graphic() && last.is_ascii_graphic() => cell,
+        _ => cell.trim(),
+    }
 }
 
 /// Returns whether a row has a cell with this text in quotes.
@@ -390,9 +397,7 @@ fn quoted_title(rows: &RowReader, delimiter: u8) -> String {
 /// Decodes the cells of the current row as UTF-8 or Windows-1252. Also returns whether invalid bytes were replaced with
 /// U+FFFD.
 fn decode<'a>(rows: &'a RowReader, charset: &mut Charset) -> (Vec<Cow<'a, str>>, bool) {
-    if let Ok(cells) =
-        rows.cells().map(|cell| str::from_utf8(cell).map(Cow::from)).collect::<Result<Vec<_>, _>>()
-    {
+    if let Some(cells) = rows.texts() {
         if *charset == Charset::Undetermined && !cells.iter().all(|cell| cell.is_ascii()) {
             *charset = Charset::Utf8;
         }
@@ -436,7 +441,7 @@ fn write_object<'c>(
     record.clear();
     record.push(b'{');
     for ((key, conversion), (cell, raw)) in writers.iter().zip(cells) {
-        let trimmed = cell.trim();
+        let trimmed = trim(cell);
         let start = record.len();
         if trimmed.is_empty() {
             continue;
@@ -445,13 +450,10 @@ fn write_object<'c>(
             record.push(b',');
         }
         record.extend_from_slice(key);
-        match (conversion.write(trimmed, || is_quoted(row, trimmed), record), raw) {
-            (Converted::Written, _) => {}
-            (Converted::Empty, _) => record.truncate(start),
-            (Converted::Unchanged, Some(raw)) => push_json_string(record, raw),
-            (Converted::Unchanged, None) => {
-                serde_json::to_writer(&mut *record, cell).expect("a string can be written to memory");
-            }
+        match conversion.write(trimmed, || is_quoted(row, trimmed), record) {
+            Converted::Written => {}
+            Converted::Empty => record.truncate(start),
+            Converted::Unchanged => push_json_string(record, raw.unwrap_or(cell.as_bytes())),
         }
     }
     record.push(b'}');

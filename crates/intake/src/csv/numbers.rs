@@ -41,6 +41,11 @@ impl Numbers {
             Year | Integer | DecoratedInteger | PointGroups | CommaGroups => None,
             _ => return,
         };
+        if let Some(usual) = Numbers::of_usual(text.as_bytes(), decimal) {
+            self.merge(&usual);
+            return;
+        }
+
         let (mantissa, exponent) = split_once(text.as_bytes(), |byte| byte | 0x20 == b'e');
         let (integer, fraction) = split_once(mantissa, |byte| Some(byte) == decimal);
         let digits = integer.iter().copied().filter(u8::is_ascii_digit);
@@ -56,6 +61,29 @@ impl Numbers {
             has_punctuation: text.bytes().any(|byte| b".,+-".contains(&byte)),
             exceeds_double: exponent.len() >= 3 && decimal.is_some_and(|decimal| is_infinite(text, decimal)),
         });
+    }
+
+    /// The fast path for digits, with at most the `decimal` separator between them.
+    fn of_usual(text: &[u8], decimal: Option<u8>) -> Option<Numbers> {
+        let (digits, rest) = text.split_at(text.iter().take_while(|byte| byte.is_ascii_digit()).count());
+        let scale = match rest.split_first() {
+            None => 0,
+            Some((mark, fraction)) if Some(*mark) == decimal && fraction.iter().all(u8::is_ascii_digit) => {
+                fraction.len()
+            }
+            Some(_) => return None,
+        };
+        let add_digit = |value: u64, digit: &u8| value.checked_mul(10)?.checked_add((digit - b'0').into());
+        let integer = u128::from(digits.iter().try_fold(0, add_digit)?);
+        Some(Numbers {
+            first: Some((integer, decimal.is_some())),
+            min: integer,
+            max: integer,
+            integer_max: if decimal.is_none() { integer } else { 0 },
+            scale,
+            has_punctuation: !rest.is_empty(),
+            ..Numbers::default()
+        })
     }
 
     pub(super) fn merge(&mut self, other: &Numbers) {

@@ -1,5 +1,8 @@
 //! Splits CSV into rows and cells. Rejects malformed quoting that a lenient parser would misread.
 
+use std::borrow::Cow;
+use std::ops::Range;
+
 use csv_core::{ReadRecordResult, Reader, ReaderBuilder};
 
 use crate::error::Error;
@@ -19,9 +22,10 @@ pub(super) struct RowReader {
     parser: Reader,
     delimiter: u8,
     escape: Option<u8>,
-    /// The concatenated cells of the current row. `ends` has the end offset of each.
+    /// The cells of the current row, with `gap` bytes between them. `ends` has the end offset of each.
     bytes: Vec<u8>,
     ends: Vec<usize>,
+    gap: usize,
     cell_count: usize,
     /// The line on which the current row begins.
     pub(super) line: u64,
@@ -49,6 +53,7 @@ impl RowReader {
             first_blank_row_line: None,
             bytes: vec![0; 256],
             ends: vec![0; 16],
+            gap: 0,
             cell_count: 0,
             line: 0,
             follows_empty_line: false,
@@ -77,10 +82,23 @@ impl RowReader {
     }
 
     pub(super) fn cells(&self) -> impl Iterator<Item = &[u8]> {
-        self.ends
-            .iter()
-            .take(self.cell_count)
-            .scan(0, |start, &end| self.bytes.get(std::mem::replace(start, end)..end))
+        self.ranges().map(|range| self.bytes.get(range).unwrap_or_default())
+    }
+
+    /// Returns the cells as text, unless one has invalid UTF-8.
+    pub(super) fn texts(&self) -> Option<Vec<Cow<'_, str>>> {
+        let len = self.ends.get(..self.cell_count)?.last().copied().unwrap_or(0);
+        let row = simdutf8::basic::from_utf8(self.bytes.get(..len)?).ok()?;
+        let mut texts = Vec::with_capacity(self.cell_count);
+        for range in self.ranges() {
+            texts.push(Cow::Borrowed(row.get(range)?));
+        }
+        Some(texts)
+    }
+
+    fn ranges(&self) -> impl Iterator<Item = Range<usize>> {
+        let ends = self.ends.iter().take(self.cell_count);
+        ends.scan(0, |start, &end| Some(std::mem::replace(start, end + self.gap)..end))
     }
 
     fn read(&mut self, window: &mut Window<'_>) -> Result<bool, Error> {
@@ -93,7 +111,11 @@ impl RowReader {
 
         let mut written = 0;
         self.cell_count = 0;
+        self.gap = 0;
         self.line = window.line();
+        if self.read_without_quotes(window) {
+            return Ok(true);
+        }
         if self.delimiter == b'\t' && self.read_with_stray_quote(window)? {
             return Ok(has_line_end(window.record()) || !window.leaves_record_open());
         }
@@ -123,6 +145,9 @@ impl RowReader {
             }
         }
 
+        // The next row of this length can take the fast path, which also copies the delimiters.
+        self.bytes.resize(self.bytes.len().max(window.record().len()), 0);
+
         let error = self.quoting_error(window.record());
         if (error == Some(UNCLOSED_QUOTE) || !has_line_end(window.record())) && window.leaves_record_open() {
             return Ok(false);
@@ -136,6 +161,32 @@ impl RowReader {
             self.first_suspect_quote_line.get_or_insert(self.line);
         }
         Ok(true)
+    }
+
+    /// The fast path for a row that is in the buffer, has no quote, and has no more cells than an earlier one. The first
+    /// row is left to the parser, which removes a byte order mark.
+    fn read_without_quotes(&mut self, window: &mut Window<'_>) -> bool {
+        let buffered = window.buffered();
+        let Some(len) = memchr::memchr3(b'\n', b'\r', b'"', buffered) else { return false };
+        let (line, rest) = buffered.split_at(len);
+        if self.previous_cell_count == 0 || rest.starts_with(b"\"") || len > self.bytes.len() {
+            return false;
+        }
+
+        let mut count = 0;
+        for end in memchr::memchr_iter(self.delimiter, line).chain([len]) {
+            let Some(slot) = self.ends.get_mut(count) else { return false };
+            *slot = end;
+            count += 1;
+        }
+        self.bytes.split_at_mut(len).0.copy_from_slice(line);
+        self.cell_count = count;
+        self.gap = 1;
+
+        self.previous_was_cr = rest.starts_with(b"\r");
+        window.advance(len + 1);
+        window.count_lines(1);
+        true
     }
 
     /// Reads the next line without regard to quotes, if its quoting is malformed and it is a complete row that way.
@@ -252,6 +303,14 @@ impl RowReader {
             )),
             other => other,
         }
+    }
+}
+
+/// Valid only between rows, where the parser has no state. The library's own `clone` loses a part of its tables.
+impl Clone for RowReader {
+    fn clone(&self) -> RowReader {
+        let parser = RowReader::new(self.delimiter, self.escape).parser;
+        RowReader { parser, bytes: self.bytes.clone(), ends: self.ends.clone(), ..*self }
     }
 }
 

@@ -84,6 +84,11 @@ impl ColumnTypes {
         self.columns.iter().filter(|column| !column.is_system).map(|column| column.name.as_str())
     }
 
+    /// Returns the [names](ColumnTypes::names) that get a column. One without a header cell needs a value for that.
+    pub fn names_of_columns(&self) -> impl Iterator<Item = &str> {
+        self.columns.iter().filter(|column| column.is_needed()).map(|column| column.name.as_str())
+    }
+
     /// Replaces the [names](ColumnTypes::names) by the keys of the table's columns.
     pub fn rename(&mut self, keys: impl IntoIterator<Item = String>) {
         for (column, key) in self.columns.iter_mut().filter(|column| !column.is_system).zip(keys) {
@@ -107,7 +112,7 @@ impl ColumnTypes {
             };
             Declaration { name: column.name.clone(), pin, widest, has_values: column.has_values() }
         };
-        let is_needed = |column: &&Column| !column.is_system && (column.has_values() || !column.is_unnamed);
+        let is_needed = |column: &&Column| column.is_needed();
         self.columns.iter().filter(is_needed).map(declaration).collect()
     }
 
