@@ -352,3 +352,15 @@ fn stored_schemas_views_and_decoded_records_are_read() {
     );
     assert_eq!(server.column("units", "at::text"), json!(["1970-01-02"]));
 }
+
+/// In `shapes-5`, two wrapped lines are sealed.
+#[test]
+fn stored_wrapped_lines_are_rebuilt_with_their_objects() {
+    let mut server = TestServer::from_fixture("shapes-5");
+    server.restart("");
+    assert_eq!(
+        server.rows("SELECT n, file FROM s ORDER BY n"),
+        json!([{"n": 1, "file": "a.log"}, {"n": 2, "file": null}])
+    );
+    assert_eq!(rebuilt(&server, "s"), "{\"_text\":\"n=1\",\"file\":\"a.log\"}\n{\"_text\":\"n=2\"}\n");
+}

@@ -2,6 +2,7 @@
 //! most values are null. Arrow arrays allocate a slot for each null, and this form spends at most a bit on it. Other
 //! columns can be compressed. Pure.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use arrow_array::cast::AsArray;
@@ -19,6 +20,11 @@ const COLUMN_BYTES: usize = 400;
 
 /// A smaller column is not compressed.
 const COMPRESSED_BYTES_MIN: usize = 2 << 10;
+
+thread_local! {
+    /// Creating one takes as long as decompressing a small column.
+    static DECOMPRESSOR: Cell<Option<Decompressor<'static>>> = const { Cell::new(None) };
+}
 
 /// A batch of rows. Columns that are entirely null are left out.
 pub(super) struct PackedRows {
@@ -167,13 +173,14 @@ impl Column {
 
 impl Compressed {
     fn to_array(&self) -> Result<ArrayRef, ArrowError> {
-        let mut decompressor = Decompressor::new()?;
+        let mut decompressor = DECOMPRESSOR.take().map_or_else(Decompressor::new, Ok)?;
         let mut buffers = Vec::new();
         for (compressed, size) in &self.buffers {
             let mut buffer = MutableBuffer::from_len_zeroed(*size);
             decompressor.decompress_to_buffer(compressed, buffer.as_slice_mut())?;
             buffers.push(Buffer::from(buffer));
         }
+        DECOMPRESSOR.set(Some(decompressor));
         let builder = ArrayData::builder(self.data_type.clone()).len(self.rows).nulls(self.nulls.clone());
         Ok(make_array(builder.buffers(buffers).build()?))
     }

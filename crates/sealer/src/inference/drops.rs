@@ -10,12 +10,10 @@ use rtrans::Record;
 use text_fields::{Edit, Splice, offset_in};
 
 use crate::inference::choice::Parser;
-use crate::inference::document::parse;
 use crate::inference::envelopes::unframed;
-use crate::inference::lines::{as_text, may_be_line, relocate_to_json, relocate_to_record, repaired};
+use crate::inference::lines::{as_text, is_line, relocate_to_json, relocate_to_record, repaired};
 use crate::inference::names::TEXT;
 use crate::inference::pins::{Pin, keys_of};
-use crate::inference::record_limits::VALUES_MAX;
 use crate::inference::tree::{PastDrop, Shape};
 use crate::values::envelope::Envelope;
 use crate::values::json::Json;
@@ -26,7 +24,7 @@ pub struct Drops(Vec<(u64, Filter)>);
 
 /// A tree of the keys to drop from a value. On a list, the filter applies to each item, so a key is also dropped
 /// where a record has a list instead of the expected object.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Filter {
     is_dropped: bool,
     /// The pin's parser, if the value is a string with fields.
@@ -125,6 +123,10 @@ impl Filter {
             if let Some(filter) = keys_of(pin.parent_of_fields()).try_fold(&mut root, Filter::field_mut) {
                 filter.parser = pin.parser().cloned();
             }
+        }
+        // The pin of lines also parses the key `_text` of an object.
+        if root.parser.is_some() && !root.fields.is_empty() && root.field(TEXT).is_none() {
+            root.fields.push((TEXT.to_owned(), root.clone()));
         }
         root
     }
@@ -238,12 +240,4 @@ impl Filter {
             }
         })
     }
-}
-
-/// Returns whether inference would consider this value as a line of text, rather than as a JSON object or array.
-fn is_line(value: &[u8], has_envelope: bool) -> bool {
-    let parsed = parse(value, VALUES_MAX);
-    let repaired_json = if parsed.is_none() { repaired(value) } else { None };
-    let parsed = parsed.or_else(|| parse(repaired_json.as_ref()?, VALUES_MAX));
-    may_be_line(value, parsed.as_ref().map(|(json, _)| json), has_envelope)
 }

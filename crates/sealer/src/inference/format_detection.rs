@@ -36,8 +36,14 @@ impl Shape {
             let framed = unframed(value).filter(|_| Envelope::is_type(record.type_no));
             let json = parse(framed.map_or(value, |(_, json)| json), VALUES_MAX).map(|(json, _)| json);
             if let Some(Json::Map(entries)) = &json {
-                for (key, value) in entries.iter().filter(|(key, _)| key != TEXT) {
-                    sample(&self.root, &[], key, value, &mut samples);
+                for (key, value) in entries {
+                    match value {
+                        _ if key != TEXT => sample(&self.root, &[], key, value, &mut samples),
+                        Json::Text(line) if !Envelope::is_type(record.type_no) => {
+                            self.sample_line(line, &mut samples);
+                        }
+                        _ => {}
+                    }
                 }
             } else if may_be_line(value, json.as_ref(), Envelope::is_type(record.type_no))
                 && let Some(line) = as_text(value)

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::inference::names::plain_name;
+use crate::inference::names::{TEXT, plain_name};
 use crate::inference::pins::Pin;
 use crate::inference::tree::{Node, Shape};
 
@@ -46,6 +46,17 @@ impl Shape {
                 match_siblings(candidates.0.get(&parent).map_or(&[], Vec::as_slice), names);
             }
         }
+    }
+
+    /// Returns the paths of the top-level columns that a complete file would have: those with values, and those that a
+    /// producer has declared. The fields of parsed lines count as `_text`. `requested` has the stream's pins.
+    pub fn input_columns(&self, requested: &[Pin]) -> Vec<String> {
+        let pins = self.effective_pins(requested);
+        let stored = self.root.fields.iter().map(|field| if field.is_parsed { TEXT } else { &field.key });
+        let declared = pins.iter().filter(|pin| pin.is_guess()).filter_map(|pin| pin.path.first());
+        let mut seen = BTreeSet::new();
+        let keys = stored.chain(declared.map(String::as_str)).filter(|key| seen.insert(*key));
+        keys.map(Pin::path_of_key).collect()
     }
 }
 

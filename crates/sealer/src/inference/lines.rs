@@ -8,7 +8,8 @@ use std::borrow::Cow;
 
 use text_fields::Splice;
 
-use crate::inference::document::PARSED_BYTES_MAX;
+use crate::inference::document::{PARSED_BYTES_MAX, parse};
+use crate::inference::record_limits::VALUES_MAX;
 use crate::values::json::Json;
 
 /// A record is binary if more than one in this many of its bytes is a control character.
@@ -87,6 +88,14 @@ pub(super) fn as_text(record: &[u8]) -> Option<Cow<'_, str>> {
 pub(super) fn may_be_line(value: &[u8], json: Option<&Json<'_>>, has_envelope: bool) -> bool {
     !(matches!(json, Some(Json::Map(_) | Json::List(_) | Json::Unparsed(_)))
         || (has_envelope && is_framed(value)))
+}
+
+/// Returns whether inference would consider this value as a line of text, rather than as a JSON object or array.
+pub(super) fn is_line(value: &[u8], has_envelope: bool) -> bool {
+    let parsed = parse(value, VALUES_MAX);
+    let repaired_json = if parsed.is_none() { repaired(value) } else { None };
+    let parsed = parsed.or_else(|| parse(repaired_json.as_ref()?, VALUES_MAX));
+    may_be_line(value, parsed.as_ref().map(|(json, _)| json), has_envelope)
 }
 
 /// Returns whether a value begins with Schema Registry framing: a zero byte and a four-byte schema id.

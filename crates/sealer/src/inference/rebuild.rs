@@ -1,7 +1,7 @@
 //! `Rebuilder`: the inverse of schema inference, which rebuilds records from their rows. All values are preserved, but
 //! not key order, whitespace or number formatting.
 //!
-//! A row with `_raw` has the record's bytes there. Any other row is rebuilt from its *cells* (its column values) and
+//! A row with `_raw` has the record's bytes there, unless that is a line and `_exact` has the rest of its object. Any other row is rebuilt from its *cells* (its column values) and
 //! its *remainder*: the JSON in `_rest`, with the values that fit no column, and in `_exact`, with the originals of
 //! the values that a cell holds only in converted form.
 
@@ -19,6 +19,8 @@ use crate::inference::arrays::conform;
 use crate::inference::document::quoted;
 use crate::inference::envelopes;
 use crate::inference::kind::Kind;
+use crate::inference::lines::is_line;
+use crate::inference::names::TEXT;
 use crate::inference::number::decimal_text;
 use crate::inference::schema::{
     APPENDED_AT, EXACT, HEADERS, KEY, PARTITION, RAW, RECORD, REST, SENT_AT, TOMBSTONE, TYPE,
@@ -65,7 +67,13 @@ impl<'s> Rebuilder<'s> {
             cell(APPENDED_AT).map(|times| times.as_primitive::<TimestampMicrosecondType>().value(row));
 
         let bytes = if let Some(raw) = cell(RAW) {
-            raw.as_binary::<i32>().value(row).to_vec()
+            let raw = raw.as_binary::<i32>().value(row);
+            match cell(EXACT).map(|texts| texts.as_string::<i32>().value(row)) {
+                Some(others) if cell(TOMBSTONE).is_none() && is_line(raw, false) => {
+                    wrapped_line(raw, others)?
+                }
+                _ => raw.to_vec(),
+            }
         } else {
             let [rest, exact] =
                 [REST, EXACT].map(|name| cell(name).map(|texts| texts.as_string::<i32>().value(row)));
@@ -126,6 +134,14 @@ impl<'s> Rebuilder<'s> {
             bytes,
         })
     }
+}
+
+/// Rebuilds the object that had a line under `_text`. `others` is the object of its other entries.
+fn wrapped_line(line: &[u8], others: &str) -> Option<Vec<u8>> {
+    let line = quoted(str::from_utf8(line).ok()?);
+    let others = others.strip_prefix('{')?;
+    let comma = if others == "}" { "" } else { "," };
+    Some(format!("{{\"{TEXT}\":{line}{comma}{others}").into_bytes())
 }
 
 /// Returns the value of a column as JSON; `None` if the record did not have its key.

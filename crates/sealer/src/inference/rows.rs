@@ -25,6 +25,7 @@ use crate::inference::document::{parse, text_of};
 use crate::inference::drops::Drops;
 use crate::inference::envelopes;
 use crate::inference::lines::{as_text, is_framed, is_meant_as_json, may_be_line, repaired};
+use crate::inference::pins::Pin;
 use crate::inference::record_limits::{CELLS_MAX, FEW_VALUES_BYTES, VALUES_MAX, unparse_long_lists};
 use crate::inference::rows::fast_path::{FastPath, QuotedKey};
 use crate::inference::rows::general_path::{RecordSplitter, Remainder};
@@ -60,6 +61,8 @@ pub(crate) struct RowBuilder {
     /// During a rewrite, the schema of the rows from which the records were rebuilt.
     source_shape: Option<Arc<Shape>>,
     drops: Drops,
+    /// Whether a pin parses `_text`.
+    parses_lines: bool,
     /// The number of leaf columns.
     leaves: usize,
     root: ColumnBuilder,
@@ -115,6 +118,7 @@ impl RowBuilder {
         RowBuilder {
             source_shape: None,
             drops: Drops::of(&shape),
+            parses_lines: shape.pins.iter().any(Pin::parses_lines),
             shape,
             leaves,
             root,
@@ -189,8 +193,9 @@ impl RowBuilder {
             self.schema_ids.put_number(self.len, schema_id.into());
         }
 
-        let may_use_fast_path =
-            may_use_fast_path && !(envelope.is_some() && json.is_some_and(begins_with_space));
+        let may_use_fast_path = may_use_fast_path
+            && !(envelope.is_some() && json.is_some_and(begins_with_space))
+            && !(self.parses_lines && json.is_some_and(may_wrap_line));
         let small_json = json.filter(|value| may_use_fast_path && value.len() <= FEW_VALUES_BYTES);
         // A record that might exceed a per-record limit takes the general path.
         self.fast_path.objects_max = OBJECTS_MAX.min((CELLS_MAX - FEW_VALUES_BYTES) / self.leaves.max(1));
@@ -291,11 +296,24 @@ impl RowBuilder {
             .filter(is_line)
             .and_then(|line| splitter.line_of_fields(root, &mut self.root, self.len, line));
 
+        let wrapped_line = match &mut parsed {
+            Some((Json::Map(entries), _)) if has_rule_2 && !has_envelope => {
+                splitter.wrapped_line(root, &mut self.root, self.len, entries)
+            }
+            _ => None,
+        };
+
         // `needs_raw` says that the record cannot be rebuilt from its cells, so `_raw` must keep its bytes.
         let (remainder, needs_raw) = match parsed {
             // A line that a pin has parsed into fields.
             _ if let Some(remainder) = line_remainder => {
                 is_repaired = value.is_some_and(|line| simdutf8::basic::from_utf8(line).is_err());
+                (remainder, true)
+            }
+            Some((_, needs_raw)) if let Some((line, remainder)) = wrapped_line => {
+                if !needs_raw {
+                    return self.add_wrapped_line(remainder, &line);
+                }
                 (remainder, true)
             }
             Some((Json::Map(entries), needs_raw)) => {
@@ -336,6 +354,14 @@ impl RowBuilder {
             repaired.add(id);
         }
         self.add_remainder(remainder, value.filter(|_| needs_raw));
+    }
+
+    /// Keeps a parsed line in `_raw`, as if it were a whole record. `remainder` has the rest of its object.
+    fn add_wrapped_line(&mut self, remainder: Remainder<'_>, line: &str) {
+        if !std::mem::replace(&mut self.shape.has_wrapped_lines, true) {
+            self.shape.update_rule();
+        }
+        self.add_remainder(remainder, Some(line.as_bytes()));
     }
 
     /// Fills `_rest`, `_exact` and `_raw`.
@@ -430,6 +456,11 @@ impl RowBuilder {
         self.objects = 0;
         RecordBatch::try_new(self.shape.file_schema(), columns)
     }
+}
+
+/// The fast path knows no escapes in keys, so it could find `_text` only in this spelling.
+fn may_wrap_line(json: &[u8]) -> bool {
+    memchr::memmem::find(json, b"\"_text\"").is_some()
 }
 
 /// Returns whether a JSON text may be a binary message by chance. A Protobuf message whose first field holds a JSON

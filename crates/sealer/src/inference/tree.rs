@@ -26,6 +26,9 @@ const RULE_WITH_PARSING: u32 = 3;
 /// Rule 3 with guesses, time zones, units, more line formats and decoded records. Only tables with these use it.
 const RULE_WITH_GUESSES: u32 = 4;
 
+/// Rule 4 with rows whose line was parsed from the key `_text` of an object. Only tables with such rows use it.
+const RULE_WITH_WRAPPED_LINES: u32 = 5;
+
 /// The maximum number of leaf columns. Those beyond `SHALLOW_LEAVES_MAX` are reserved for top-level keys, and those
 /// beyond `NESTED_LEAVES_MAX` for the first two levels, so that deeply nested keys cannot use up all columns.
 pub(super) const LEAVES_MAX: usize = 1000;
@@ -87,6 +90,9 @@ pub struct Shape {
     /// The last record whose row has only the decoded form of its value.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) last_decoded: u64,
+    /// Whether any row has a line in `_raw`, and the other entries of the line's object in `_exact`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) has_wrapped_lines: bool,
     /// The records that are neither JSON nor lines of text.
     pub(super) unread: Count,
     /// The records with invalid characters, which their cells have as U+FFFD.
@@ -226,6 +232,7 @@ impl Shape {
             has_decoded_keys: false,
             has_encoded_values: false,
             last_decoded: 0,
+            has_wrapped_lines: false,
             unread: Count::default(),
             repaired: Count::default(),
             framed: Count::default(),
@@ -244,10 +251,12 @@ impl Shape {
         }
         let invalid_schema = |error: serde_json::Error| format!("not a valid table schema: {error}");
         match serde_json::from_slice(bytes).map_err(invalid_schema)? {
-            Version { rule: 1..=RULE_WITH_GUESSES } => serde_json::from_slice(bytes).map_err(invalid_schema),
+            Version { rule: 1..=RULE_WITH_WRAPPED_LINES } => {
+                serde_json::from_slice(bytes).map_err(invalid_schema)
+            }
             Version { rule } => Err(format!(
                 "it uses schema inference rule {rule}, but this version of Loghold supports rules up to \
-                 {RULE_WITH_GUESSES}"
+                 {RULE_WITH_WRAPPED_LINES}"
             )),
         }
     }
@@ -284,7 +293,9 @@ impl Shape {
         let needs_rule_4 =
             self.pins.iter().chain(past_pins).any(Pin::needs_version_4) || self.has_decoded_records();
         if self.has_newest_rule() {
-            self.rule = if needs_rule_4 {
+            self.rule = if self.has_wrapped_lines {
+                RULE_WITH_WRAPPED_LINES
+            } else if needs_rule_4 {
                 RULE_WITH_GUESSES
             } else if is_plain {
                 RULE

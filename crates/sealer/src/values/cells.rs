@@ -47,7 +47,8 @@ impl Cells {
     }
 
     /// Appends an integer, or the bits of a float, as the cell at `index`. Missing cells before it become null.
-    #[inline]
+    #[expect(clippy::inline_always, reason = "a call would take as long as its two pushes")]
+    #[inline(always)]
     pub(crate) fn put_number(&mut self, index: usize, number: i128) {
         self.pad_to(index);
         self.numbers.push(number);
@@ -95,9 +96,14 @@ impl Cells {
     #[inline]
     pub(crate) fn pad_to(&mut self, len: usize) {
         if self.numbers.len() < len {
-            self.numbers.resize(len, 0);
-            self.is_valid.resize(len, false);
+            self.add_nulls_until(len);
         }
+    }
+
+    #[inline(never)]
+    fn add_nulls_until(&mut self, len: usize) {
+        self.numbers.resize(len, 0);
+        self.is_valid.resize(len, false);
     }
 
     /// Converts all integers to doubles. None may have more than 53 bits.

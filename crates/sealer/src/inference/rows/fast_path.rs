@@ -442,6 +442,14 @@ fn read_scalar(
                 return Some(end);
             }
         }
+        // Without a twin, a long needs no check that a double holds it.
+        Kind::Long
+            if !node.has_twin
+                && let Some((number, end)) = long_integer(text, start) =>
+        {
+            builder.cells.put_number(cell_index, number.into());
+            return Some(end);
+        }
         Kind::Time | Kind::LocalTime
             if let Some(form) = &node.form
                 && let Some(plain) = unescaped_string(text, start)
@@ -478,6 +486,16 @@ fn convert_scalar(
     let (cell, _) = node.cell(&value, 0).filter(|(_, is_exact)| *is_exact)?;
     builder.put(cell_index, cell);
     Some(end)
+}
+
+/// Reads an integer of more than [`DIGITS_MAX`] digits that fits 64 bits, such as a hash. Also returns its end.
+fn long_integer(text: &str, start: usize) -> Option<(i64, usize)> {
+    let rest = text.get(start..)?;
+    let unsigned = rest.strip_prefix('-').unwrap_or(rest);
+    let digits = unsigned.bytes().take_while(u8::is_ascii_digit).count();
+    let (number, after) = rest.split_at(rest.len() - unsigned.len() + digits);
+    let is_integer = digits > DIGITS_MAX && !unsigned.starts_with('0') && !after.starts_with(['.', 'e', 'E']);
+    Some((number.parse().ok().filter(|_| is_integer)?, start + number.len()))
 }
 
 /// Reads a number without an exponent and with at most [`DIGITS_MAX`] digits.

@@ -1,18 +1,19 @@
 //! The part of the general path that parses strings into columns, for pins of the type `fields(…)`. The string is
-//! either a whole record (a *line*), or the value of a key.
+//! either a *line*, or the value of a key. A line is a whole record, or is *wrapped*: the `_text` of an object.
 //!
 //! The row keeps the original string in `_exact` or `_raw`, and the record is rebuilt from that alone. So the parsed
 //! fields need no entries in `_exact`, and a wrong pin loses no data. A field that does not match its column's type is
 //! a *misfit*, and goes into `_rest`.
 
 use std::borrow::Cow;
+use std::mem;
 
 use text_fields::{Field, Hint, LineFormat};
 
 use crate::inference::choice::Parser;
 use crate::inference::document::{parse, text_of};
 use crate::inference::kind::Kind;
-use crate::inference::lines::as_text;
+use crate::inference::lines::{as_text, is_line};
 use crate::inference::names::{TEXT, is_id_key};
 use crate::inference::record_limits::{VALUES_MAX, unparse_long_lists};
 use crate::inference::rows::ColumnBuilder;
@@ -38,6 +39,43 @@ impl<'s> RecordSplitter<'s> {
     ) -> Option<Remainder<'static>> {
         let parser = self.parser_at(&Path { step: TEXT, parent_path: None })?;
         self.parse_fields(root, builder, cell_index, None, parser, &as_text(line)?)
+    }
+
+    /// Stores the fields of an object's `_text`, and then its other entries, which hide fields of the same name. Returns the
+    /// line, and a remainder with those entries as `exact`. If no pin parses the line, `entries` stays as it is.
+    pub(super) fn wrapped_line<'a>(
+        &mut self,
+        root: &mut Node,
+        builder: &mut ColumnBuilder,
+        cell_index: usize,
+        entries: &mut Vec<(Cow<'a, str>, Json<'a>)>,
+    ) -> Option<(Cow<'a, str>, Remainder<'static>)> {
+        let Parser::Line(format) = self.parser_at(&Path { step: TEXT, parent_path: None })? else {
+            return None;
+        };
+        let position = entries.iter().position(|(key, _)| key == TEXT)?;
+        let Some((_, Json::Text(line))) = entries.get(position).cloned() else { return None };
+        let is_text = is_line(line.as_bytes(), false) && as_text(line.as_bytes()).is_some();
+        let Some(mut fields) = format.parse(&line, self.appended_micros).filter(|_| is_text) else {
+            root.tally.unmatched.add(self.record);
+            return None;
+        };
+
+        entries.remove(position);
+        fields.retain(|field| entries.iter().all(|(key, _)| key != field.key));
+        let may_repeat_keys = *format == LineFormat::Logfmt;
+        let mut misfits = self.line_fields(root, builder, cell_index, None, &fields, may_repeat_keys);
+        let exact = text_of(&Json::Map(entries.clone()));
+        if let Some(Json::Map(others)) = self.object(root, builder, cell_index, None, mem::take(entries)).rest
+        {
+            for (key, value) in others {
+                misfits.add(Remainder { rest: Some(value), exact: None }, || key.clone());
+            }
+        }
+
+        let remainder = Remainder { exact: Some(Json::Unparsed(exact.into())), ..owned_misfits(&misfits) };
+        drop(misfits);
+        Some((line, remainder))
     }
 
     /// Parses a string into the fields of a struct. A string that does not match goes into the struct's `_text`.
@@ -88,14 +126,9 @@ impl<'s> RecordSplitter<'s> {
             Parser::Line(format) => {
                 if let Some(fields) = format.parse(text, self.appended_micros) {
                     let may_repeat_keys = *format == LineFormat::Logfmt;
-                    return Some(self.store_line_fields(
-                        node,
-                        builder,
-                        cell_index,
-                        parent_path,
-                        &fields,
-                        may_repeat_keys,
-                    ));
+                    let misfits =
+                        self.line_fields(node, builder, cell_index, parent_path, &fields, may_repeat_keys);
+                    return Some(owned_misfits(&misfits));
                 }
             }
         }
@@ -104,15 +137,15 @@ impl<'s> RecordSplitter<'s> {
     }
 
     /// Stores the fields that a line format has found in the columns of `node`, and returns their misfits.
-    fn store_line_fields(
+    fn line_fields<'f>(
         &mut self,
         node: &mut Node,
         builder: &mut ColumnBuilder,
         cell_index: usize,
         parent_path: Option<&Path<'_>>,
-        mut fields: &[Field<'_>],
+        mut fields: &'f [Field<'_>],
         may_repeat_keys: bool,
-    ) -> Remainder<'static> {
+    ) -> Remainder<'f> {
         let mut remainder = Remainder::default();
         let mut expected_index = 0;
         while let Some((field, later_fields)) = fields.split_first() {
@@ -151,7 +184,7 @@ impl<'s> RecordSplitter<'s> {
             let rest = self.field(node, builder, index, cell_index, &path, value).rest;
             remainder.add(Remainder { rest, exact: None }, || Cow::Borrowed(field.key));
         }
-        owned_misfits(&remainder)
+        remainder
     }
 
     /// Creates the column of a parsed field. If the format defines the field's type, even an empty value creates it.
