@@ -29,8 +29,8 @@ SHELLS = {
 }
 # What dpkg runs, where systemd does: an upgrade runs the new program, and a removed one does not go on.
 SCRIPTS = {
-    "postinst": "systemctl daemon-reload; systemctl try-restart loghold.service || true",
-    "prerm": '[ "$1" != remove ] || systemctl disable --now loghold.service loghold.socket',
+    "postinst": "systemctl daemon-reload; systemctl try-restart loghold.service 'loghold-follow@*' || true",
+    "prerm": '[ "$1" != remove ] || { systemctl stop "loghold-follow@*"; systemctl disable --now loghold.service loghold.socket; }',
     "postrm": "systemctl daemon-reload",
 }
 
@@ -74,7 +74,7 @@ def debian(program: pathlib.Path, folder: pathlib.Path) -> pathlib.Path:
             target.chmod(mode)
 
         put("usr/bin/loghold", program.read_bytes(), 0o755)
-        for unit in ("loghold.service", "loghold.socket"):
+        for unit in ("loghold.service", "loghold.socket", "loghold-follow@.service"):
             put(f"usr/lib/systemd/system/{unit}", (ROOT / "packaging/systemd" / unit).read_bytes())
         put("etc/loghold/loghold.toml", (ROOT / "packaging/systemd/loghold.toml").read_bytes())
         put("usr/share/doc/loghold/copyright", (ROOT / "LICENSE-MIT").read_bytes())

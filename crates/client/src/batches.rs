@@ -74,20 +74,33 @@ struct QueueState {
     batch: Batch,
     /// The result of the thread that reads the input, once it has finished.
     result: Option<CommandResult<()>>,
+    is_abandoned: bool,
 }
 
 impl BatchQueue {
     /// Adds a record. Blocks while the current batch is full.
     pub(crate) fn push(&self, record: &[u8], origin: &Origin) {
         let (state, changed) = &*self.0;
-        let is_full = |state: &mut QueueState| !state.batch.has_room(record, origin.part.as_ref());
+        let is_full = |state: &mut QueueState| {
+            !state.is_abandoned && !state.batch.has_room(record, origin.part.as_ref())
+        };
         let mut state = changed.wait_while(locked(state), is_full).unwrap_or_else(PoisonError::into_inner);
+        if state.is_abandoned {
+            return;
+        }
         state.batch.add(record, origin);
         let is_first = state.batch.records == 1;
         drop(state);
         if is_first {
             changed.notify_all();
         }
+    }
+
+    /// Discards all further records, so that the thread that reads the input ends.
+    pub(crate) fn abandon(&self) {
+        let (state, changed) = &*self.0;
+        locked(state).is_abandoned = true;
+        changed.notify_all();
     }
 
     pub(crate) fn close(&self, end: CommandResult<()>) {

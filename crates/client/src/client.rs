@@ -253,7 +253,7 @@ impl ApiClient {
             }
             if has_responded && !has_warned {
                 has_warned = true;
-                self.notes.note(&format!("{}; retrying", failure.message));
+                self.notes.with_repetitions().note(&format!("{}; retrying", failure.message));
             }
             self.was_retried.set(self.has_connected());
             tokio::time::sleep(delay).await;
@@ -288,7 +288,7 @@ impl ApiClient {
         if status == StatusCode::UNAUTHORIZED {
             failure = CommandError::new(Exit::Error, format!("{} needs a valid token", self.server))
                 .hint("pass the token with --token-file FILE, or set LOGHOLD_HTTP_TOKEN")
-                .caused_by(Cause::Request);
+                .caused_by(Cause::InvalidToken);
         }
         if is_from_proxy || matches!(status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::REQUEST_TIMEOUT) {
             return AttemptError::Transient(

@@ -81,7 +81,7 @@ pub use node::table_cache::TableCache;
 pub use output::{Backlog, Output, OutputEvent, OutputSettings, PlanSource, SealingMode, StoreSpace};
 pub use panic_guard::catch_panic;
 pub use registry::Streams;
-pub use stream::declaring::{DeclaredColumn, LookUpColumns};
+pub use stream::declaring::{DeclaredColumn, FoundColumns, LookUpColumns};
 pub use stream::deletion::erasure::{ERASED_MAX, ErasureProgress};
 pub use stream::recovery::loss::Losses;
 pub use stream::schema_health::SchemaProblem;

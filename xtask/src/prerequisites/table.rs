@@ -105,6 +105,12 @@ pub(super) const TABLE: &[Prerequisite] = &[
         install: Install::Debian(&["nginx"]),
     },
     Prerequisite {
+        what: "logrotate",
+        gate: Gate::External,
+        probe: Probe::Succeeds(&["logrotate", "--version"]),
+        install: Install::Debian(&["logrotate"]),
+    },
+    Prerequisite {
         what: "mkfs.ext4",
         gate: Gate::External,
         probe: Probe::SucceedsForRoot(&["mkfs.ext4", "-V"]),

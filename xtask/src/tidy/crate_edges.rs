@@ -112,6 +112,7 @@ const CRATES: &[Crate] = &[
             "rtrans",
             "sealer",
             "streams",
+            "text-fields",
         ],
         uses_in_tests: &[],
     },

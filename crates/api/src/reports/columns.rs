@@ -38,6 +38,20 @@ pub struct Columns {
     /// With the mode `schema`, in the format of a chunk's schema file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schema: Option<serde_json::Value>,
+    /// With the mode `schema`, how the paths compare with the table's top-level columns.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub comparison: Option<Comparison>,
+}
+
+/// The fields of parsed lines count as `_text`. A pin counts once its column has a value.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Comparison {
+    /// The paths of the request that the table has.
+    pub shared: Vec<String>,
+    /// How many other columns the table has, apart from `_text`.
+    pub others: usize,
+    /// Their paths. Empty unless the token may read the stream.
+    pub other_paths: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]

@@ -32,13 +32,14 @@ key=value directories become columns.
 A directory is read recursively in name order, skipping hidden files, READMEs, checksums and markers such as \
 _SUCCESS. Without --resume, loading a file again appends its records again. With it, the command is safe to \
 run by cron: it sends only new records, also of files that grow, rotate or get compressed. It refuses an \
-invalid, edited or doubtful file by name, and loads the others.
+invalid, edited or doubtful file by name, and loads the others. --follow does the same until it is stopped.
 
 Examples:
   loghold append clicks clicks.json.gz
   loghold append orders orders.csv
   loghold append orders export.txt --delimiter ';' --encoding windows-1251 --dry-run
-  loghold append events history/ --resume --filename file
+  loghold append events history/ --resume --complete --strict
+  loghold append logs /var/log/nginx --follow --parse --filename file
   tail -F app.log | loghold append app --format lines";
 
 pub(crate) const QUERY_HELP: &str = "\
@@ -238,13 +239,19 @@ pub struct AppendArguments {
     /// Skip the records of these files that the stream already has
     #[arg(long)]
     pub resume: bool,
+    /// Keep running, and append the lines that the files get, and new files; implies --resume
+    #[arg(short, long, conflicts_with_all = ["complete", "as_known", "dry_run", "strict", "like"])]
+    pub follow: bool,
+    /// With --resume, the files are finished, so a last record without its line break does not wait
+    #[arg(long)]
+    pub complete: bool,
     /// With --resume, take an edited or doubtful file for the known one, and skip as many records as that had
     #[arg(long, requires = "resume")]
     pub as_known: bool,
     /// Print the files, the columns and the values that would not fit, and change nothing
     #[arg(long)]
     pub dry_run: bool,
-    /// Send nothing if a value would not fit its column
+    /// Send nothing if a value would not fit its column, refuse a file with renamed columns, and fail if a record waits
     #[arg(long)]
     pub strict: bool,
     /// Retry timeout: fail if the server is unreachable or busy for this long
@@ -271,6 +278,10 @@ pub struct TextArguments {
     #[arg(long, value_name = "REGEX", num_args = 0..=1, require_equals = true, default_missing_value = "auto")]
     #[arg(conflicts_with_all = ["each", "header", "columns", "delimiter", "escape"])]
     pub multiline: Option<intake::FirstLine>,
+    /// Split the lines of a new stream into columns; FORMAT is that of `stream pin`, such as nginx [default: detected]
+    #[arg(long, value_name = "FORMAT", num_args = 0..=1, require_equals = true, default_missing_value = "auto")]
+    #[arg(conflicts_with_all = ["each", "header", "columns", "delimiter", "escape"])]
+    pub parse: Option<String>,
     /// The first row of CSV is its header, whatever it looks like
     #[arg(long)]
     pub header: bool,

@@ -82,6 +82,8 @@ pub enum Cause {
     Request,
     /// The server rejected a request, because the token lacks a scope.
     MissingScope,
+    /// The server rejected a request, because it has no valid token.
+    InvalidToken,
     /// A log has reached its size limit.
     SizeLimit,
     /// An input file lacks its end, as it does while it is being written.
@@ -140,8 +142,7 @@ impl From<Error> for CommandError {
             ),
             ErrorKind::Missing => CommandError::new(Exit::NotFound, message),
             ErrorKind::Locked => CommandError::new(Exit::Locked, message).hint(
-                "only one process can own a data directory: stop the other process, or use another \
-                 --data-dir",
+                "only one process can own a data directory: stop the other process, or use another directory",
             ),
             ErrorKind::Full => CommandError::new(Exit::DiskFull, message)
                 .hint("free some disk space and run the same command again: downloaded data is kept"),
@@ -177,7 +178,7 @@ fn data_dir_hint(error: &io::Error) -> Option<&'static str> {
         io::ErrorKind::ReadOnlyFilesystem => {
             Some("mount the file system read-write: even reading needs a lock file in the data directory")
         }
-        io::ErrorKind::NotADirectory => Some("--data-dir must be a directory"),
+        io::ErrorKind::NotADirectory => Some("the path of a data directory must not name a file"),
         _ => None,
     }
 }
@@ -353,7 +354,7 @@ mod tests {
         for (kind, words) in [
             (io::ErrorKind::PermissionDenied, "owns"),
             (io::ErrorKind::ReadOnlyFilesystem, "read-write"),
-            (io::ErrorKind::NotADirectory, "--data-dir"),
+            (io::ErrorKind::NotADirectory, "must not name a file"),
         ] {
             assert!(data_dir_hint(&io::Error::from(kind)).unwrap().contains(words), "{kind}");
         }

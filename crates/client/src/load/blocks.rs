@@ -8,7 +8,7 @@ use std::os::unix::fs::FileExt;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-const BLOCK_BYTES: u64 = 256 << 10;
+pub(super) const BLOCK_BYTES: u64 = 256 << 10;
 
 /// The bytes that the first pass has read.
 #[derive(Clone, Debug, Default)]
@@ -42,6 +42,25 @@ impl SeenBytes {
         BlockReader::new(file, start, Pass::First(self))
     }
 
+    /// Continues the first pass over a file that has grown, and returns the reader of its new bytes. Returns `None`, and
+    /// is useless afterwards, unless the first and the last block that were seen are unchanged.
+    pub(super) fn extend(&mut self, file: File, start: u64) -> Option<BlockReader<'_>> {
+        self.replay(file.try_clone().ok()?, start, &Cell::new(0)).read_block().ok()?;
+
+        let last_block = self.len.checked_sub(1)? / BLOCK_BYTES;
+        let seen_bytes = self.len - last_block * BLOCK_BYTES;
+        let blocks_read = usize::try_from(last_block).ok()?;
+        let seen_hash = *self.hashes.get(blocks_read)?;
+        self.hashes.truncate(blocks_read);
+        self.len -= seen_bytes;
+
+        let mut reader = BlockReader { blocks_read, ..self.record(file, start) };
+        reader.read_block().ok()?;
+        reader.block.set_position(seen_bytes);
+        let seen = reader.block.get_ref().get(..usize::try_from(seen_bytes).ok()?)?;
+        (xxh3_64(seen) == seen_hash).then_some(reader)
+    }
+
     /// Returns a reader that fails instead of returning other bytes, and adds those that it reads to `bytes_read`.
     pub(super) fn replay<'a>(&self, file: File, start: u64, bytes_read: &'a Cell<u64>) -> BlockReader<'a> {
         BlockReader::new(file, start, Pass::Later(self.clone(), bytes_read))
@@ -51,6 +70,14 @@ impl SeenBytes {
 impl<'a> BlockReader<'a> {
     fn new(file: File, start: u64, pass: Pass<'a>) -> BlockReader<'a> {
         BlockReader { file, start, pass, block: Cursor::default(), blocks_read: 0, is_at_end: false }
+    }
+
+    /// Moves a new reader of a later pass to an offset within the bytes that were seen.
+    pub(super) fn skip_to(mut self, offset: u64) -> io::Result<BlockReader<'a>> {
+        self.blocks_read = usize::try_from(offset / BLOCK_BYTES).map_err(io::Error::other)?;
+        self.read_block()?;
+        self.block.set_position(offset % BLOCK_BYTES);
+        Ok(self)
     }
 
     fn read_block(&mut self) -> io::Result<()> {

@@ -6,27 +6,30 @@ use std::time::Duration;
 
 use api::reports::column_plan::{ColumnPlan, column_notes, csv_header, lookup_failure, rename_csv};
 use api::reports::columns::Columns as ColumnsResponse;
-use api::reports::columns::{ColumnType, ColumnsMode, ColumnsRequest, DECLARED_COLUMNS_MAX};
+use api::reports::columns::{ColumnType, ColumnsMode, ColumnsRequest, Comparison, DECLARED_COLUMNS_MAX};
 use bytes::Bytes;
-use cli::process::exit::{CommandError, CommandResult, Exit};
+use cli::process::exit::{Cause, CommandError, CommandResult, Exit};
 use intake::{ColumnTypes, Format};
 use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
 use sealer::{Kind, Pin, Shape};
+use serde::de::IgnoredAny;
 use tokio::runtime::Handle;
 
 use crate::client::{ApiClient, RESPONSE_TIMEOUT};
 use crate::load::input::{Input, record_bytes_max};
-use crate::load::options::LoadOptions;
+use crate::load::options::{LoadOptions, TEXT};
 use crate::load::path_values::{Additions, PathValue, name_conflict};
 use crate::parquet::{ParquetLoad, conflict_notes, listed};
 
 /// How long a request is retried if the load can do without it. It may need the store, which an append does not.
 const OPTIONAL_TIMEOUT: Duration = Duration::from_secs(15);
 
-const TEXT: &str = "_text";
+/// The timeout of a comparison that only gives notes. It is not retried.
+const COMPARISON_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each kind of request has two")]
 pub(super) struct Columns {
     client: ApiClient,
     stream: String,
@@ -34,6 +37,9 @@ pub(super) struct Columns {
     /// Whether the load fails if a request does.
     is_required: bool,
     has_failed: bool,
+    /// The same for comparisons.
+    is_comparison_required: bool,
+    has_comparison_failed: bool,
     pub(super) plan: ColumnPlan,
     /// The columns that each distinct header has found.
     headers: HashMap<Vec<String>, Vec<ColumnType>>,
@@ -75,6 +81,8 @@ impl Columns {
             runtime: runtime.clone(),
             is_required,
             has_failed: false,
+            is_comparison_required: options.needs_trial() || options.parse.is_some(),
+            has_comparison_failed: false,
             plan: ColumnPlan::default(),
             headers: HashMap::new(),
             absent: BTreeSet::new(),
@@ -111,19 +119,62 @@ impl Columns {
         Ok(found)
     }
 
-    /// Adds what the first pass has found in CSV. Returns `None` for other input.
-    pub(super) fn add_csv(
+    /// Looks up exactly these paths. Returns `None` if the server is too old, or if the load can do without the response.
+    pub(super) fn compare(
         &mut self,
-        input: &mut Input,
-        mut types: ColumnTypes,
-    ) -> CommandResult<Option<CsvGroup>> {
+        paths: &[String],
+    ) -> CommandResult<Option<(Vec<ColumnType>, Comparison)>> {
+        if self.has_comparison_failed {
+            return Ok(None);
+        }
+        let columns = paths.iter().map(|path| ColumnType::new(path.clone(), None)).collect();
+        let request = ColumnsRequest { columns, mode: ColumnsMode::Schema, earlier: Vec::new() };
+        let response = if self.is_comparison_required {
+            Some(self.request(&request)?)
+        } else {
+            let mut client = self.client.clone();
+            client.retry_timeout = Duration::ZERO;
+            let note = |failure: &CommandError| {
+                client
+                    .notes
+                    .note(&format!("the columns are not compared with the table's: {}", failure.message));
+            };
+            self.request_with(&client, &request, Some(COMPARISON_TIMEOUT)).inspect_err(note).ok()
+        };
+        let found = response.and_then(|response| Some((response.columns, response.comparison?)));
+        self.has_comparison_failed = found.is_none();
+        Ok(found)
+    }
+
+    /// Sets the pin that parses the lines of a new stream.
+    pub(super) fn pin_lines(&self, pin: &Pin) -> CommandResult<()> {
+        let kind = pin.type_text();
+        let request = || {
+            let query = [("column", TEXT), ("type", &kind)];
+            self.client.stream_request(Method::PUT, &[&self.stream, "pins"], &query).timeout(RESPONSE_TIMEOUT)
+        };
+        let response = self.runtime.block_on(self.client.fetch_json::<IgnoredAny>(request));
+        response.map(drop).map_err(|failure| match failure.cause {
+            Cause::MissingScope => {
+                failure.hint("set the pin once with another token; --parse then leaves it alone")
+            }
+            _ => failure,
+        })
+    }
+
+    /// Gives the columns of CSV, and the values of its path, the keys of the table's columns.
+    pub(super) fn match_csv(&mut self, input: &mut Input, types: &mut ColumnTypes) -> CommandResult<()> {
+        let found = self.match_header(csv_header(types))?;
+        rename_csv(types, &found);
+        self.match_path_values(input, &types.names().map(str::to_owned).collect::<Vec<_>>())
+    }
+
+    /// Adds what the first pass has found in CSV, after [`Columns::match_csv`]. Returns `None` for other input.
+    pub(super) fn add_csv(&mut self, input: &Input, types: ColumnTypes) -> CommandResult<Option<CsvGroup>> {
         if types.is_empty() {
             return Ok(None);
         }
         let file = input.name();
-        let found = self.match_header(csv_header(&types))?;
-        rename_csv(&mut types, &found);
-        self.match_path_values(input, &types.names().map(str::to_owned).collect::<Vec<_>>())?;
         // Each file is compared with the table by itself, because the dates of two files may contradict each other.
         let mut alone = types.clone();
         self.plan.adapt_csv(&mut alone);
@@ -173,20 +224,7 @@ impl Columns {
     }
 
     /// Returns what adds the values of a file's path to its records. `format` is `None` for Parquet.
-    pub(super) fn additions(&mut self, input: &Input, format: Option<Format>) -> CommandResult<Additions> {
-        if format == Some(Format::Lines) && !input.path_values.is_empty() {
-            let text = self.match_header(vec![TEXT.to_owned()])?;
-            if text.iter().any(|column| column.kind.as_ref().is_some_and(|kind| kind.starts_with("fields(")))
-            {
-                return Err(CommandError::usage(format!(
-                    "{}: the pin of {TEXT} parses only lines that have no other values, such as those of their path",
-                    input.name()
-                ))
-                .hint("omit --filename, and run the command within any key=value directories"));
-            }
-            self.path_notes
-                .insert(format!("lines that get values from their path cannot be parsed by a pin of {TEXT}"));
-        }
+    pub(super) fn additions(&self, input: &Input, format: Option<Format>) -> Additions {
         let has_numbers = |value: &PathValue| {
             let stored = self.plan.get(&Pin::path_of_key(&value.key)).and_then(|column| column.kind.as_ref());
             match stored {
@@ -194,7 +232,7 @@ impl Columns {
                 None => value.kind == Some(Kind::Long),
             }
         };
-        Ok(Additions::new(&input.path_values, format, record_bytes_max(), has_numbers))
+        Additions::new(&input.path_values, format, record_bytes_max(), has_numbers)
     }
 
     /// Plans the columns of the files that were added since the last call, and prints the notes on them.
@@ -292,28 +330,26 @@ impl Columns {
         schema.map_err(|error| self.client.unexpected_response(&error.to_string()))
     }
 
-    /// Does all that for a pipe, whose turn has come. `types` has what its beginning shows.
+    /// Begins anew for a pipe, whose turn has come. The records of earlier inputs have made columns.
+    pub(super) fn forget_lookups(&mut self) {
+        (self.plan, self.headers, self.path_notes) = Default::default();
+    }
+
+    /// Plans and declares the columns of a pipe. `types` has what its beginning shows.
     pub(super) fn prepare_pipe(
         &mut self,
-        input: &mut Input,
+        input: &Input,
         format: Format,
         types: ColumnTypes,
     ) -> CommandResult<(Option<CsvGroup>, Additions)> {
-        // The records of earlier inputs have made columns.
-        (self.plan, self.headers, self.path_notes) = Default::default();
-        let has_no_rows = types.is_complete() && !types.has_values();
-        let group = self.add_csv(input, if has_no_rows { ColumnTypes::default() } else { types })?;
-        if group.is_none() {
-            self.match_path_values(input, &[])?;
-        }
-        self.additions(input, Some(format))?;
+        let group = self.add_csv(input, types)?;
         self.add_path_values(&input.path_values);
         self.plan_added(None)?;
         if !self.declare()? {
             column_notes(&self.csv_types(group), &self.stream)
                 .map_err(|reason| CommandError::usage(format!("{}: {reason}", input.name())))?;
         }
-        Ok((group, self.additions(input, Some(format))?))
+        Ok((group, self.additions(input, Some(format))))
     }
 
     /// Returns the types for the second pass over CSV.
@@ -336,13 +372,23 @@ impl Columns {
     }
 
     fn request(&self, request: &ColumnsRequest) -> CommandResult<ColumnsResponse> {
+        // A rewrite takes as long as the table is large.
+        let timeout = (request.mode != ColumnsMode::Widen).then_some(RESPONSE_TIMEOUT);
+        self.request_with(&self.client, request, timeout)
+    }
+
+    fn request_with(
+        &self,
+        client: &ApiClient,
+        request: &ColumnsRequest,
+        timeout: Option<Duration>,
+    ) -> CommandResult<ColumnsResponse> {
         let body = Bytes::from(serde_json::to_vec(request).expect("strings can be serialized"));
         let build = || {
-            let builder = self.client.stream_request(Method::POST, &[&self.stream, "columns"], &[]);
+            let builder = client.stream_request(Method::POST, &[&self.stream, "columns"], &[]);
             let builder = builder.header(CONTENT_TYPE, "application/json").body(body.clone());
-            // A rewrite takes as long as the table is large.
-            if request.mode == ColumnsMode::Widen { builder } else { builder.timeout(RESPONSE_TIMEOUT) }
+            if let Some(timeout) = timeout { builder.timeout(timeout) } else { builder }
         };
-        self.runtime.block_on(self.client.fetch_json(build))
+        self.runtime.block_on(client.fetch_json(build))
     }
 }

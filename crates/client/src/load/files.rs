@@ -1,8 +1,11 @@
 //! Turns the arguments of `loghold append` into a list of files: directories are expanded, and nothing is opened.
 
 use std::collections::BTreeSet;
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
+use std::fs::{DirEntry, Metadata};
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use cli::process::exit::{CommandError, CommandResult};
@@ -11,6 +14,7 @@ use host::if_exists;
 use quantity::counted;
 
 use crate::load::options::LoadOptions;
+use crate::load::rotation::is_rotated_name;
 use crate::load::table_formats::Table;
 
 /// How many names a note lists, unless `--verbose` is set.
@@ -67,44 +71,161 @@ const AUXILIARY_NAMES: [&str; 20] = [
     "desktop.ini",
 ];
 
-/// Replaces each directory by the files below it, sorted by name at each level. The arguments keep their order. Each file
-/// comes with whether it is from a directory.
-pub(super) fn expand(options: &LoadOptions, notes: &Notes) -> CommandResult<Vec<(PathBuf, bool)>> {
-    let mut files = Vec::new();
-    let mut skipped = Vec::new();
-    let mut parquet_dirs = BTreeSet::new();
+/// The files of a command. The arguments keep their order, and a directory is sorted by name at each level.
+#[derive(Debug, Default)]
+pub(crate) struct Listing {
+    pub(super) files: Vec<ListedFile>,
+    skipped: Vec<String>,
+    /// The directories of the Parquet files that the arguments name.
+    parquet_dirs: BTreeSet<PathBuf>,
+    hasher: DefaultHasher,
+}
 
-    for path in &options.paths {
-        match path.metadata() {
-            _ if path.as_os_str() == "-" => files.push((path.clone(), false)),
-            Ok(metadata) if metadata.is_dir() => {
-                if let Some(table) = Table::around(path) {
-                    return Err(table.error());
+#[derive(Debug)]
+pub(super) struct ListedFile {
+    pub(super) path: PathBuf,
+    pub(super) is_from_directory: bool,
+    /// Why an entry of a directory cannot be loaded. It may itself be a directory.
+    pub(super) failure: Option<CommandError>,
+}
+
+impl Listing {
+    pub(crate) fn of(options: &LoadOptions) -> CommandResult<Listing> {
+        let mut listing = Listing::default();
+        for path in &options.paths {
+            match path.metadata() {
+                _ if path.as_os_str() == "-" => listing.add(path.clone(), false, None),
+                Ok(metadata) if metadata.is_dir() => listing.add_directory(path, options)?,
+                Ok(metadata) => {
+                    listing
+                        .parquet_dirs
+                        .extend(path.parent().filter(|_| is_named_parquet(path)).map(Path::to_owned));
+                    if options.follows {
+                        listing.add_rotated(path, options);
+                    }
+                    listing.add(path.clone(), false, Some(&metadata));
                 }
-                let count_before = files.len();
-                walk(path, &mut files, &mut skipped)?;
-                // A directory that is loaded again and again may be empty in between.
-                if files.len() == count_before && !options.resumes() {
-                    note_skipped(&skipped, notes);
-                    return Err(CommandError::usage(format!(
-                        "the directory {} has no files to append",
-                        path.display()
-                    )));
+                // A rotation has renamed the file, and its program has not yet created the next.
+                Err(error) if options.follows && error.kind() == io::ErrorKind::NotFound => {
+                    listing.add_rotated(path, options);
                 }
+                Err(error) if options.follows => listing.add_failure(path, read_error(path, &error)),
+                Err(error) => return Err(missing_file_error(path, &error)),
             }
-            Ok(_) => {
-                parquet_dirs.extend(path.parent().filter(|_| is_named_parquet(path)));
-                files.push((path.clone(), false));
+        }
+        Ok(listing)
+    }
+
+    /// Checks the arguments of `--follow` at its start, and prints the notes on them.
+    pub(crate) fn ensure_followable(options: &LoadOptions, notes: &Notes) -> CommandResult<()> {
+        for path in &options.paths {
+            let is_stdin = path.as_os_str() == "-";
+            let metadata = if is_stdin { None } else { Some(path.metadata()) };
+            let metadata = metadata.transpose().map_err(|error| missing_file_error(path, &error))?;
+            if !metadata.is_some_and(|metadata| metadata.is_file() || metadata.is_dir()) {
+                return Err(CommandError::usage("--follow needs files or directories")
+                    .hint("the records of a pipe are appended as they arrive, without that option"));
             }
-            Err(error) => return Err(missing_file_error(path, &error)),
+        }
+        Listing::of(options)?.print_notes(notes);
+        Ok(())
+    }
+
+    /// Returns a number that changes when a file appears, vanishes, is renamed or is written.
+    pub(crate) fn digest(&self) -> u64 {
+        self.hasher.finish()
+    }
+
+    pub(super) fn print_notes(&self, notes: &Notes) {
+        note_names(notes, &self.skipped, "name", "skipped as hidden, auxiliary or not a regular file");
+        if let Some(table) = self.parquet_dirs.iter().find_map(|dir| Table::around(dir)) {
+            notes.print_line(&format!("warning: {}", table.description()));
         }
     }
 
-    note_skipped(&skipped, notes);
-    if let Some(table) = parquet_dirs.into_iter().find_map(Table::around) {
-        notes.print_line(&format!("warning: {}", table.description()));
+    /// Fails for a directory without files. One that is loaded again and again may be empty in between.
+    pub(super) fn ensure_none_empty(&self, options: &LoadOptions) -> CommandResult<()> {
+        let is_empty =
+            |dir: &&PathBuf| dir.is_dir() && !self.files.iter().any(|file| file.path.starts_with(dir));
+        match options.paths.iter().filter(|path| path.as_os_str() != "-").find(is_empty) {
+            Some(dir) if !options.resumes() => {
+                Err(CommandError::usage(format!("the directory {} has no files to append", dir.display())))
+            }
+            _ => Ok(()),
+        }
     }
-    Ok(files)
+
+    fn add(&mut self, path: PathBuf, is_from_directory: bool, metadata: Option<&Metadata>) {
+        let stamp = metadata.map(|file| (file.ino(), file.len(), file.ctime(), file.ctime_nsec()));
+        (path.as_os_str(), stamp).hash(&mut self.hasher);
+        self.files.push(ListedFile { path, is_from_directory, failure: None });
+    }
+
+    fn add_failure(&mut self, path: &Path, failure: CommandError) {
+        self.files.push(ListedFile {
+            path: path.to_owned(),
+            is_from_directory: true,
+            failure: Some(failure),
+        });
+    }
+
+    fn add_directory(&mut self, dir: &Path, options: &LoadOptions) -> CommandResult<()> {
+        if let Some(table) = Table::around(dir) {
+            return Err(table.error());
+        }
+        match self.walk(dir) {
+            Err(failure) if options.follows => self.add_failure(dir, failure),
+            result => result?,
+        }
+        Ok(())
+    }
+
+    fn walk(&mut self, dir: &Path) -> CommandResult<()> {
+        for (name, entry) in sorted_entries(dir).map_err(|error| read_error(dir, &error))? {
+            let path = entry.path();
+            if let Err(failure) = self.add_entry(&name, &entry) {
+                self.add_failure(&path, failure);
+            }
+        }
+        Ok(())
+    }
+
+    fn add_entry(&mut self, name: &OsStr, entry: &DirEntry) -> CommandResult<()> {
+        let path = entry.path();
+        let read_error = |error| read_error(&entry.path(), &error);
+        if is_auxiliary(name) {
+            self.skipped.push(path.display().to_string());
+        } else if entry.file_type().map_err(read_error)?.is_dir() {
+            if let Some(table) = Table::at(&path) {
+                return Err(table.error());
+            }
+            self.walk(&path)?;
+        } else if !describes_data(name)
+            && let Some(metadata) =
+                if_exists(target_metadata(entry)).map_err(read_error)?.filter(Metadata::is_file)
+        {
+            self.add(path, true, Some(&metadata));
+        } else {
+            // A link to a directory could form a cycle, a named pipe could block for ever, and a file may have vanished.
+            self.skipped.push(path.display().to_string());
+        }
+        Ok(())
+    }
+
+    /// Adds the files that rotation has made of one that the arguments name, because they may have its last lines.
+    fn add_rotated(&mut self, path: &Path, options: &LoadOptions) {
+        let Some(dir) = path.parent() else { return };
+        let original = path.file_name().unwrap_or_default().to_string_lossy();
+        for (name, entry) in sorted_entries(&Path::new(".").join(dir)).unwrap_or_default() {
+            let rotated = dir.join(&name);
+            if is_rotated_name(&original, &name.to_string_lossy())
+                && !(is_auxiliary(&name) || describes_data(&name) || options.paths.contains(&rotated))
+                && let Some(metadata) = target_metadata(&entry).ok().filter(Metadata::is_file)
+            {
+                self.add(rotated, false, Some(&metadata));
+            }
+        }
+    }
 }
 
 pub(super) fn is_named_parquet(path: &Path) -> bool {
@@ -112,32 +233,20 @@ pub(super) fn is_named_parquet(path: &Path) -> bool {
 }
 
 #[expect(clippy::disallowed_methods, reason = "the user's own directory is no part of the server's disk")]
-fn walk(dir: &Path, files: &mut Vec<(PathBuf, bool)>, skipped: &mut Vec<String>) -> CommandResult<()> {
-    let read_error = |path: &Path, error| CommandError::io(format!("reading {}", path.display()), &error);
-    let entries = std::fs::read_dir(dir).and_then(Iterator::collect::<io::Result<Vec<_>>>);
-    let mut entries = entries.map_err(|error| read_error(dir, error))?;
-    entries.sort_by_cached_key(std::fs::DirEntry::file_name);
-    for entry in entries {
-        let path = entry.path();
-        if is_auxiliary(&entry.file_name()) {
-            skipped.push(path.display().to_string());
-        } else if entry.file_type().map_err(|error| read_error(&path, error))?.is_dir() {
-            if let Some(table) = Table::at(&path) {
-                return Err(table.error());
-            }
-            walk(&path, files, skipped)?;
-        } else if !describes_data(&entry.file_name())
-            && if_exists(path.metadata())
-                .map_err(|error| read_error(&path, error))?
-                .is_some_and(|file| file.is_file())
-        {
-            files.push((path, true));
-        } else {
-            // A link to a directory could form a cycle, a named pipe could block for ever, and a file may have vanished.
-            skipped.push(path.display().to_string());
-        }
-    }
-    Ok(())
+fn sorted_entries(dir: &Path) -> io::Result<Vec<(OsString, DirEntry)>> {
+    let entries = std::fs::read_dir(dir)?.map(|entry| entry.map(|entry| (entry.file_name(), entry)));
+    let mut entries = entries.collect::<io::Result<Vec<_>>>()?;
+    entries.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+    Ok(entries)
+}
+
+/// Follows a link. For other entries, it saves the lookup of the whole path.
+fn target_metadata(entry: &DirEntry) -> io::Result<Metadata> {
+    if entry.file_type()?.is_symlink() { entry.path().metadata() } else { entry.metadata() }
+}
+
+fn read_error(path: &Path, error: &io::Error) -> CommandError {
+    CommandError::io(format!("reading {}", path.display()), error)
 }
 
 /// Returns whether a name is hidden, or is one that Spark, Hadoop or an editor gives to a file that has no data. A Hive
@@ -156,10 +265,6 @@ fn describes_data(name: &OsStr) -> bool {
     AUXILIARY_NAMES.contains(&name)
         || (name.contains("readme") && !name.contains('.'))
         || name.rsplit_once('.').is_some_and(|(_, last)| AUXILIARY_EXTENSIONS.contains(&last))
-}
-
-fn note_skipped(skipped: &[String], notes: &Notes) {
-    note_names(notes, skipped, "name", "skipped as hidden, auxiliary or not a regular file");
 }
 
 /// Prints one note for all `names`, such as `2 files WHAT: a, b`. Prints nothing if there are none.

@@ -32,6 +32,7 @@ pub(super) fn print_findings(planned: &[(Input, Step)], options: &LoadOptions, n
     for (input, step) in planned {
         let name = input.name();
         match step {
+            Step::Send { numbers, .. } if numbers.end == 0 => {}
             Step::Send { history: History::Equal, .. } => found.equal.push(name),
             Step::Send { history: History::Known | History::Moved(_), .. } if !options.resumes() => {
                 found.repeated.push(name);
@@ -63,6 +64,10 @@ pub(super) fn print_findings(planned: &[(Input, Step)], options: &LoadOptions, n
         }
     }
 
+    if options.follows && !notes.is_verbose() {
+        // All else is the routine of a log directory.
+        found = Findings { equal: found.equal, cut_lines: found.cut_lines, ..Findings::default() };
+    }
     found.print(notes);
 }
 
@@ -78,7 +83,7 @@ impl Findings {
         note(&self.partial, "resumed after the records that the stream already has");
         note(
             &self.open_lines,
-            "ending within a record, which waits for its line break, or until the file is an hour old",
+            "ending within a record, which waits for its line break, for --complete, or until the file is an hour old",
         );
         note(&self.open_events, "just written, so the last event waits for the next run");
         note(&self.unfinished, "not complete yet, and left for the next run");
@@ -129,9 +134,8 @@ pub(super) fn refusal(input: &Input, step: &Step, options: &LoadOptions) -> Opti
         }
         None => "it".to_owned(),
     };
-    let dashes = if options.stream.starts_with('-') || input.name().starts_with('-') { "-- " } else { "" };
-    let arguments =
-        format!("{dashes}{} {}", shell_word(&options.stream), shell_word(&input.path.to_string_lossy()));
+    let dashes = if options.stream.starts_with('-') { "-- " } else { "" };
+    let arguments = options.arguments_for(&input.path);
     let hint = if *doubt == Doubt::ProgressLost {
         format!(
             "with the same other options, run `loghold append --resume --as-known {arguments}` to skip {skipped}, but only \

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fs::Metadata;
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 use intake::{BatchPath, Compression, Format};
@@ -72,7 +73,13 @@ pub(super) struct FileState {
     pub(super) starts: Starts,
     /// The hashes of some records that occur only once.
     pub(super) samples: Vec<u64>,
+    /// Where the file was, if its last record waits.
+    pub(super) directory: Option<Directory>,
 }
+
+/// A digest of the [`Inode`] of a file's directory. It tells a file that has vanished from one on another host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Directory(u32);
 
 /// 16 bits of the records' digest at each of [`START_LENGTHS`] that a file reaches, the first in the lowest bits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -83,11 +90,11 @@ pub(super) struct Starts(u64);
 pub(super) struct Inode(u64);
 
 /// Hashes the records of a file one by one.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct RecordHasher {
     pub(super) digest: u64,
     pub(super) starts: Starts,
-    records: u64,
+    pub(super) records: u64,
     /// The lowest hashes, each with whether it has occurred again. Every version of a file chooses similar ones.
     lowest: BTreeMap<u64, bool>,
     /// No higher hash is among them.
@@ -105,9 +112,15 @@ pub(super) struct Prefix {
 /// Hashes a file in one pass, and can stop at each length at which an earlier version may have ended.
 pub(super) struct ContentHasher<'a> {
     reader: BufReader<Box<dyn Read + 'a>>,
+    pub(super) state: HashState,
+}
+
+/// What a [`ContentHasher`] has learned from the bytes so far.
+#[derive(Clone, Debug)]
+pub(super) struct HashState {
     hasher: blake3::Hasher,
-    head: u32,
-    bytes: u64,
+    pub(super) head: u32,
+    pub(super) bytes: u64,
     /// The last byte that is not zero, so that it is the last character in UTF-16 too.
     last_byte: u8,
     pub(super) is_compressed: bool,
@@ -199,22 +212,40 @@ impl Split {
 
 impl FileState {
     pub(super) fn encode(&self) -> Vec<u8> {
-        let numbers = [self.inode.0, self.records_digest, self.starts.0]
-            .into_iter()
-            .chain(self.samples.iter().copied());
-        self.version.encode().0.into_iter().chain(numbers.flat_map(u64::to_le_bytes)).collect()
+        // The directory takes the place of the last sample, so that the size limit holds.
+        let samples = self.samples.iter().copied().take(SAMPLES_MAX - usize::from(self.directory.is_some()));
+        let numbers = [self.inode.0, self.records_digest, self.starts.0].into_iter().chain(samples);
+        let mut bytes: Vec<u8> =
+            self.version.encode().0.into_iter().chain(numbers.flat_map(u64::to_le_bytes)).collect();
+        if let Some(Directory(digest)) = self.directory {
+            bytes.extend(digest.to_le_bytes());
+        }
+        bytes
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<FileState> {
         let (key, numbers) = bytes.split_first_chunk()?;
-        let mut numbers = numbers.as_chunks().0.iter().copied().map(u64::from_le_bytes);
+        let (numbers, directory) = numbers.as_chunks();
+        let mut numbers = numbers.iter().copied().map(u64::from_le_bytes);
         Some(FileState {
             version: Version::decode(&SourceKey(*key))?,
             inode: Inode(numbers.next()?),
             records_digest: numbers.next()?,
             starts: Starts(numbers.next()?),
             samples: numbers.collect(),
+            directory: directory.first_chunk().map(|digest| Directory(u32::from_le_bytes(*digest))),
         })
+    }
+}
+
+impl Directory {
+    /// Stands for the directory once a load has reported that the file is gone.
+    pub(super) const REPORTED: Directory = Directory(0);
+
+    /// Returns the directory that has a label's `path` on this host.
+    pub(super) fn of(path: &str) -> Option<Directory> {
+        let inode = Inode::of(&Path::new(path).parent()?.metadata().ok()?);
+        u32::try_from(inode.0 >> u32::BITS).ok().map(|digest| Directory(digest.max(1)))
     }
 }
 
@@ -297,40 +328,36 @@ impl<'a> ContentHasher<'a> {
         let capacity = if has_head { BUFFER_BYTES } else { start.len() + 1 };
         let reader =
             BufReader::with_capacity(capacity, Box::new(Cursor::new(start).chain(plain)) as Box<dyn Read>);
-        Ok(ContentHasher {
-            reader,
-            hasher,
-            head,
-            bytes: 0,
-            last_byte: 0,
-            is_compressed: compression.is_some(),
-        })
+        let state = HashState { hasher, head, bytes: 0, last_byte: 0, is_compressed: compression.is_some() };
+        Ok(ContentHasher { reader, state })
     }
 
-    pub(super) fn head(&self) -> u32 {
-        self.head
+    /// Continues with the bytes that an uncompressed file has gained. It must have had its head before.
+    pub(super) fn resume(state: HashState, rest: impl Read + 'a) -> ContentHasher<'a> {
+        ContentHasher { reader: BufReader::with_capacity(BUFFER_BYTES, Box::new(rest)), state }
     }
 
     /// Hashes the bytes before the offset `end`, or all if there are fewer. `end` must not decrease.
     pub(super) fn prefix(&mut self, end: u64) -> io::Result<Prefix> {
+        let state = &mut self.state;
         let next_byte = loop {
             let buffer = self.reader.fill_buf()?;
-            let wanted = usize::try_from(end - self.bytes).unwrap_or(usize::MAX);
+            let wanted = usize::try_from(end - state.bytes).unwrap_or(usize::MAX);
             if buffer.is_empty() || wanted == 0 {
                 break buffer.iter().copied().take(2).find(|byte| *byte != 0);
             }
             let bytes = buffer.get(..wanted).unwrap_or(buffer);
-            self.hasher.update(bytes);
-            self.last_byte = bytes.iter().rev().copied().find(|byte| *byte != 0).unwrap_or(self.last_byte);
+            state.hasher.update(bytes);
+            state.last_byte = bytes.iter().rev().copied().find(|byte| *byte != 0).unwrap_or(state.last_byte);
             let len = bytes.len();
-            self.bytes += len as u64;
+            state.bytes += len as u64;
             self.reader.consume(len);
         };
-        let head = if self.bytes < HEAD_BYTES { 0 } else { self.head };
+        let head = if state.bytes < HEAD_BYTES { 0 } else { state.head };
         let is_line_end = |byte: u8| b"\r\n".contains(&byte);
         Ok(Prefix {
-            content: Content { digest: digest_of(&self.hasher), bytes: self.bytes, head },
-            splits_line: !is_line_end(self.last_byte) && next_byte.is_some_and(|next| !is_line_end(next)),
+            content: Content { digest: digest_of(&state.hasher), bytes: state.bytes, head },
+            splits_line: !is_line_end(state.last_byte) && next_byte.is_some_and(|next| !is_line_end(next)),
         })
     }
 }
@@ -338,7 +365,7 @@ impl<'a> ContentHasher<'a> {
 /// Returns whether a file begins with `content`.
 pub(super) fn starts_with(file: impl Read, content: &Content) -> bool {
     let Ok(mut hasher) = ContentHasher::new(file) else { return false };
-    [0, hasher.head()].contains(&content.head)
+    [0, hasher.state.head].contains(&content.head)
         && hasher.prefix(content.bytes).is_ok_and(|prefix| prefix.content == *content)
 }
 

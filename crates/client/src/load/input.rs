@@ -8,18 +8,19 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use cli::process::exit::{Cause, CommandError, CommandResult, Exit};
 use cli::process::input::{display_name, open};
 use host::Clock;
-use intake::{DecompressionError, Format, ReadOptions, RecordReader};
+use intake::{Checkpoint, DecompressionError, Format, ReadOptions, RecordReader};
 use streams::FileLabel;
 
 use crate::batches::LENGTH_PREFIX_BYTES;
-use crate::load::blocks::{BlockReader, SeenBytes};
+use crate::load::blocks::{BLOCK_BYTES, SeenBytes};
 use crate::load::columns::CsvGroup;
-use crate::load::identity::{ContentHasher, Inode, Prefix, STATE_BYTES_MAX};
+use crate::load::hashing::HashedFile;
+use crate::load::identity::{Inode, Prefix, RecordHasher, STATE_BYTES_MAX};
 use crate::load::known::KnownFiles;
 use crate::load::matching::Fingerprint;
 use crate::load::options::LoadOptions;
@@ -31,6 +32,9 @@ const SETTLED_AFTER: Duration = Duration::from_hours(1);
 
 /// A logger writes the lines of one event within this time. The last event is often a crash, which must not wait for long.
 const PAUSED_AFTER: Duration = Duration::from_secs(10);
+
+/// The same with `--follow`, and the time after which a file's size and modification time are sure to show a change.
+const QUIET_AFTER: Duration = Duration::from_millis(700);
 
 /// The size limit of a JSON object that wraps a batch (`--each`). The whole object is buffered, because its other keys
 /// may follow the batch.
@@ -58,6 +62,12 @@ pub(super) struct Input {
     pub(super) path_values: Vec<PathValue>,
     /// `None` until it is parsed.
     pub(super) parsed: Option<Parsed>,
+    /// With `--follow`, what was hashed.
+    read_state: Option<ReadState>,
+    /// The last point from which the file can be parsed.
+    pub(super) cursor: Option<Arc<Cursor>>,
+    /// How long it has taken to hash and to validate it.
+    pub(super) read_time: Duration,
     /// Whether it has changed between its plan and its turn.
     is_postponed: AtomicBool,
 }
@@ -75,6 +85,28 @@ pub(super) struct FileInfo {
     pub(super) is_parquet: bool,
 }
 
+/// The device and the inode number of a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct FileId(u64, u64);
+
+/// How far a file was hashed and parsed.
+#[derive(Clone, Debug)]
+pub(super) struct ReadState {
+    hashed: Arc<HashedFile>,
+    /// The size and the modification time of the file, if it was not being written.
+    stamp: Option<(u64, SystemTime)>,
+    cursor: Option<Arc<Cursor>>,
+}
+
+/// A point before a record of a file, with all that the first pass knows of the records before it.
+#[derive(Debug)]
+pub(super) struct Cursor {
+    pub(super) checkpoint: Checkpoint,
+    pub(super) hasher: RecordHasher,
+    pub(super) format: Format,
+    pub(super) is_multiline: bool,
+}
+
 /// What the first pass has prepared for the second.
 #[derive(Debug)]
 pub(super) struct Parsed {
@@ -82,6 +114,14 @@ pub(super) struct Parsed {
     pub(super) format_name: &'static str,
     pub(super) csv_group: Option<CsvGroup>,
     pub(super) parquet: Option<ParquetFile>,
+    /// The last point before the records that are new.
+    pub(super) start: Option<Arc<Cursor>>,
+}
+
+impl ReadState {
+    pub(super) fn is_known(&self, known: &KnownFiles) -> bool {
+        self.hashed.is_known(known)
+    }
 }
 
 impl Input {
@@ -99,6 +139,9 @@ impl Input {
             is_paused: false,
             path_values,
             parsed,
+            read_state: None,
+            cursor: None,
+            read_time: Duration::ZERO,
             is_postponed,
         }
     }
@@ -127,39 +170,47 @@ impl Input {
         Ok(())
     }
 
-    /// Hashes a file, and so fixes the bytes that this run reads. Returns `None` for a pipe.
+    /// Hashes a file, and so fixes the bytes that this run reads. Returns `None` for a pipe. `earlier` is from the last
+    /// load of `--follow`.
     pub(super) fn fingerprint(
         &mut self,
         known: &KnownFiles,
-        resumes: bool,
+        options: &LoadOptions,
+        earlier: Option<&ReadState>,
     ) -> CommandResult<Option<Fingerprint>> {
         let Some(info) = self.file.clone() else { return Ok(None) };
-        let mut seen = SeenBytes::default();
-        let file = seen.record(self.open_unchanged()?, info.start);
-        let age =
-            info.metadata.modified().ok().and_then(|time| Clock::system().wall().duration_since(time).ok());
-        self.may_grow = resumes && age.is_none_or(|age| age < SETTLED_AFTER);
+        let modified = info.metadata.modified().ok();
+        let age = modified.and_then(|time| Clock::system().wall().duration_since(time).ok());
+        let may_be_written = options.resumes() && !options.is_complete;
+        self.may_grow = may_be_written && age.is_none_or(|age| age < SETTLED_AFTER);
 
-        let hash = || {
-            let mut hasher = ContentHasher::new(file)?;
-            let mut prefixes = Vec::new();
-            for length in known.lengths(hasher.head()) {
-                let prefix = hasher.prefix(length)?;
-                if prefix.content.bytes < length {
-                    break;
-                }
-                prefixes
-                    .extend(Some(prefix).filter(|prefix| !known.with_content(&prefix.content).is_empty()));
-            }
-            Ok((hasher.prefix(u64::MAX)?.content, prefixes, hasher.is_compressed))
+        let stamp = modified.map(|time| (info.bytes, time));
+        let continued = match earlier {
+            Some(earlier) if stamp.is_some() && earlier.stamp == stamp => Some(Arc::clone(&earlier.hashed)),
+            Some(earlier) => earlier.hashed.extended(self.open_unchanged()?, info.start, known).map(Arc::new),
+            None => None,
         };
-        let (content, mut prefixes, is_compressed) = hash().map_err(|error| self.hash_error(&error))?;
+        self.cursor = earlier.filter(|_| continued.is_some()).and_then(|earlier| earlier.cursor.clone());
+        let hashed = match continued {
+            Some(hashed) => hashed,
+            None => HashedFile::read(self.open_unchanged()?, info.start, known)
+                .map(Arc::new)
+                .map_err(|error| self.hash_error(&error))?,
+        };
 
+        let has_grown = hashed.seen.len != info.bytes;
+        let is_older_than = |limit| !has_grown && age.is_some_and(|age| age >= limit);
         // A compressed file says itself where it ends.
-        self.may_grow = resumes && !is_compressed && (self.may_grow || seen.len != info.bytes);
-        self.is_paused = seen.len == info.bytes && age.is_some_and(|age| age >= PAUSED_AFTER);
-        self.file = Some(FileInfo { bytes: seen.len, seen, ..info.clone() });
+        self.may_grow = may_be_written && !hashed.state.is_compressed && (self.may_grow || has_grown);
+        self.is_paused = is_older_than(if options.follows { QUIET_AFTER } else { PAUSED_AFTER });
+        self.file = Some(FileInfo { bytes: hashed.seen.len, seen: hashed.seen.clone(), ..info.clone() });
 
+        let content = hashed.content;
+        let mut prefixes = hashed.prefixes(known);
+        if options.follows {
+            let stamp = stamp.filter(|_| is_older_than(QUIET_AFTER));
+            self.read_state = Some(ReadState { hashed, stamp, cursor: None });
+        }
         if info.is_parquet && known.in_partitions(content).next().is_some() {
             let content = content.in_partition(&self.partition_of_parquet()?);
             prefixes.push(Prefix { content, splits_line: false });
@@ -184,6 +235,15 @@ impl Input {
         let digest = blake3::hash(path.as_os_str().as_encoded_bytes()).to_hex();
         let end = text.split_at(text.ceil_char_boundary(text.len().saturating_sub(PATH_BYTES_MAX / 2))).1;
         Ok(format!("{digest}…{end}"))
+    }
+
+    /// Returns what the next load of `--follow` needs.
+    pub(super) fn read_state(&self) -> Option<ReadState> {
+        Some(ReadState { cursor: self.cursor.clone(), ..self.read_state.clone()? })
+    }
+
+    pub(super) fn file_id(&self) -> Option<FileId> {
+        self.file.as_ref().map(|file| FileId(file.metadata.dev(), file.metadata.ino()))
     }
 
     pub(super) fn name(&self) -> String {
@@ -243,10 +303,21 @@ impl Input {
         Err(self.changed_error())
     }
 
-    /// Returns the hashed bytes of a file, and adds them to `bytes_read` as they are read.
-    pub(super) fn hashed_bytes<'a>(&self, bytes_read: &'a Cell<u64>) -> CommandResult<BlockReader<'a>> {
+    /// Returns the records in the hashed bytes of a file, from `start` on. Adds the bytes to `bytes_read` as they are read.
+    pub(super) fn hashed_records<'a>(
+        &self,
+        start: Option<&Cursor>,
+        bytes_read: &'a Cell<u64>,
+        options: &LoadOptions,
+    ) -> CommandResult<RecordReader<'a>> {
         let info = self.file.as_ref().ok_or_else(|| self.changed_error())?;
-        Ok(info.seen.replay(self.open_unchanged()?, info.start, bytes_read))
+        let bytes = info.seen.replay(self.open_unchanged()?, info.start, bytes_read);
+        let Some(Cursor { checkpoint, .. }) = start else {
+            return self.records(bytes, options).map_err(|error| self.parse_error(&error));
+        };
+        bytes_read.set(bytes_read.get() + checkpoint.offset() / BLOCK_BYTES * BLOCK_BYTES);
+        let bytes = bytes.skip_to(checkpoint.offset()).map_err(|error| self.read_error(&error))?;
+        Ok(RecordReader::resume(bytes, checkpoint, &self.read_options(options), record_bytes_max()))
     }
 
     pub(super) fn records<'a>(
@@ -254,13 +325,7 @@ impl Input {
         bytes: impl Read + 'a,
         options: &LoadOptions,
     ) -> Result<RecordReader<'a>, intake::Error> {
-        let multiline = options.read.multiline.clone().filter(|_| self.is_multiline);
-        let read = ReadOptions {
-            may_grow: self.may_grow,
-            is_paused: self.is_paused,
-            multiline,
-            ..options.read.clone()
-        };
+        let read = self.read_options(options);
         let Some(each) = options.each.clone() else {
             return RecordReader::open_with(bytes, self.format.into(), &read, record_bytes_max());
         };
@@ -268,18 +333,16 @@ impl Input {
             .with_batch_path(each, record_bytes_max())
     }
 
+    fn read_options(&self, options: &LoadOptions) -> ReadOptions {
+        let multiline = options.read.multiline.clone().filter(|_| self.is_multiline);
+        ReadOptions { may_grow: self.may_grow, is_paused: self.is_paused, multiline, ..options.read.clone() }
+    }
+
     /// Returns the notes on how the input was interpreted so far.
     pub(super) fn remarks(&self, records: &RecordReader<'_>) -> Vec<String> {
-        let guess = match records.format() {
-            Format::Csv if self.format == Format::Unknown => {
-                Some("the input is read as CSV; use --format lines to keep each line as text")
-            }
-            Format::Lines if self.format != Format::Lines => Some(
-                "the input is not JSON, so each line becomes a text record in the column _text; for CSV, \
-                 add --format csv",
-            ),
-            _ => None,
-        };
+        let is_guessed = records.format() == Format::Csv && self.format == Format::Unknown;
+        let guess =
+            is_guessed.then_some("the input is read as CSV; use --format lines to keep each line as text");
         let remarks = guess.map(str::to_owned).into_iter().chain(records.warnings());
         remarks.map(|remark| format!("{}: {remark}", self.name())).collect()
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use api::reports::sources::{Label, SourcesReport, decode_key};
 use rtrans::{SourceKey, SourceProgress};
 
-use crate::load::identity::{Content, FileState, Inode, Version};
+use crate::load::identity::{Content, FileState, Inode, Split, Version};
 
 /// One file. It keeps its key while it grows, and its label follows it.
 #[derive(Debug)]
@@ -92,6 +92,11 @@ impl KnownFiles {
     /// Returns the entries in the order in which the stream would forget them.
     pub(super) fn oldest_first(&self) -> impl ExactSizeIterator<Item = (EntryId, &Entry)> {
         self.entries.iter().enumerate().map(|(position, entry)| (EntryId(position), entry))
+    }
+
+    pub(super) fn has_parquet(&self) -> bool {
+        let parquet = Split { format: None, is_multiline: false, has_open_record: false }.digest(None);
+        self.entries.iter().any(|entry| entry.version.split == parquet)
     }
 
     pub(super) fn with_content(&self, content: &Content) -> &[EntryId] {

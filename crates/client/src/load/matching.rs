@@ -6,7 +6,7 @@ use std::path::Path;
 
 use cli::process::input::open;
 
-use crate::load::identity::{Content, Inode, Prefix, starts_with};
+use crate::load::identity::{Content, FileState, Inode, Prefix, starts_with};
 use crate::load::known::{EntryId, KnownFiles};
 use crate::load::rotation::{may_be_rotated, paths_before_rotation, plain_name, without_compression};
 use crate::load::survey::Survey;
@@ -228,6 +228,18 @@ impl<'a> Matching<'a> {
         Some(Match::Doubtful(Doubt::Copy(original.path.clone()), None))
     }
 
+    /// Returns the known file of which a new one may be a copy that was made before it got its last records.
+    pub(super) fn truncated_original(&self, file: &Fingerprint, survey: &Survey) -> Option<EntryId> {
+        let originals = paths_before_rotation(&file.path);
+        let is_longer = |id: &EntryId| {
+            let entry = self.known.get(*id);
+            !self.is_claimed(*id)
+                && entry.progress.records >= survey.records
+                && entry.state.as_ref().is_some_and(|state| survey.hasher.may_begin(state))
+        };
+        originals.iter().flat_map(|path| self.known.at_path(path)).copied().filter(is_longer).max()
+    }
+
     /// Returns the known file of which a new one is an edited or unfinished version.
     pub(super) fn edited(&self, file: &Fingerprint, survey: &Survey) -> Option<EntryId> {
         let mut counts: BTreeMap<EntryId, usize> = BTreeMap::new();
@@ -237,8 +249,14 @@ impl<'a> Matching<'a> {
 
         let shares_records = |(id, count): &(EntryId, usize)| {
             let entry = self.known.get(*id);
-            let has_same_records =
-                entry.state.as_ref().is_some_and(|state| state.records_digest == survey.hasher.digest);
+            // The digests of Parquet cover a sample of the rows, and those of version 0.1.6 all of them.
+            let has_same_samples = |state: &FileState| {
+                survey.split.format.is_none()
+                    && state.version.records == survey.records
+                    && state.samples.len() == *count
+            };
+            let has_same_records = (entry.state.as_ref())
+                .is_some_and(|state| state.records_digest == survey.hasher.digest || has_same_samples(state));
             let may_be_moved = |old: &str| {
                 (has_same_records || plain_name(old) == plain_name(&file.path))
                     && !self.is_claimed(*id)

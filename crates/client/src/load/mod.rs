@@ -4,9 +4,13 @@
 //! compares their columns with the table's. Only then does it change the stream: first the columns, then the labels.
 
 mod blocks;
+mod cache;
 mod columns;
+mod comparison;
 mod files;
 mod findings;
+mod hashing;
+mod header;
 mod identity;
 mod input;
 mod known;
@@ -20,6 +24,7 @@ mod progress;
 mod rotation;
 mod survey;
 mod table_formats;
+mod text;
 mod trial;
 
 use std::cell::Cell;
@@ -30,19 +35,24 @@ use api::reports::sources::SourcesReport;
 use cli::args::OutputFormat;
 use cli::process::exit::{CommandError, CommandResult, Exit};
 use cli::terminal::notes::Notes;
+use cli::terminal::output::escape_control;
 use host::locked;
 use rtrans::Sources;
+use sealer::Pin;
 use streams::SourcePart;
 use tokio::runtime::Handle;
 
 use crate::client::ApiClient;
 use crate::load::columns::Columns;
-use crate::load::findings::{ensure_none_refused, print_findings};
+use crate::load::files::list_names;
+use crate::load::findings::{ensure_none_refused, print_findings, refusal};
 use crate::load::input::Input;
 use crate::load::known::KnownFiles;
 use crate::load::progress::Step;
 use crate::load::trial::Trial;
 
+pub(crate) use cache::FileCache;
+pub(crate) use files::Listing;
 pub(crate) use labels::copy_progress;
 pub(crate) use options::LoadOptions;
 
@@ -56,6 +66,10 @@ pub(crate) struct Load {
     planned: Vec<(Input, Step)>,
     /// A pipe adds to them when its turn comes.
     columns: Mutex<Columns>,
+    /// The pin that `--parse` sets.
+    line_pin: Option<Pin>,
+    /// The known files that are gone, and whose last records the stream lacks.
+    losses: Vec<String>,
 }
 
 impl Load {
@@ -65,12 +79,13 @@ impl Load {
         client: &ApiClient,
         runtime: &Handle,
         options: &LoadOptions,
+        cache: &mut FileCache,
         format: OutputFormat,
     ) -> CommandResult<Option<Load>> {
         let mut spools = BTreeMap::new();
         for _ in 0..ATTEMPTS_MAX {
             let plan::Plan { load, labels, keys, is_incomplete } =
-                plan::plan(client, runtime, options, &mut spools)?;
+                plan::plan(client, runtime, options, &mut spools, cache)?;
 
             let may_widen = !locked(&load.columns).plan.widenings().is_empty();
             let trial = if options.needs_trial() || may_widen { Trial::run(&load, &keys)? } else { None };
@@ -87,10 +102,15 @@ impl Load {
                 }
             }
             if options.is_dry_run {
-                return load.ensure_none_refused().map(|()| None);
+                load.print_losses();
+                load.ensure_none_refused()?;
+                return load.ensure_nothing_left().map(|()| None);
             }
 
             let mut columns = locked(&load.columns);
+            if let Some(pin) = &load.line_pin {
+                columns.pin_lines(pin)?;
+            }
             columns.widen(&trial.map(|trial| trial.widenings).unwrap_or_default())?;
             if !(columns.declare()? && runtime.block_on(labels::store(client, &options.stream, &labels))?) {
                 continue;
@@ -98,6 +118,7 @@ impl Load {
             drop(columns);
 
             print_findings(&load.planned, options, &load.notes);
+            load.print_losses();
             if is_incomplete && options.resumes() && load.sent_files().next().is_some() {
                 load.notes.print_line(
                     "warning: the stream may contain records from files that it no longer tracks, and these \
@@ -119,10 +140,11 @@ impl Load {
         for (index, (input, step)) in self.planned.iter().enumerate() {
             // The next run finds a file that was rotated or removed since it was checked.
             if self.options.resumes() && step.sends() && input.has_changed() {
-                self.notes.print_line(&format!(
-                    "warning: {} has changed, and is left for the next run",
-                    input.name()
-                ));
+                if !self.options.follows {
+                    let name = input.name();
+                    self.notes
+                        .print_line(&format!("warning: {name} has changed, and is left for the next run"));
+                }
                 input.postpone();
                 continue;
             }
@@ -154,7 +176,9 @@ impl Load {
             ),
             _ => (0..parsed.records, None),
         };
-        let mut number = 0;
+        let start = parsed.start.as_deref().filter(|cursor| cursor.hasher.records <= numbers.start);
+        let first_number = start.map_or(0, |cursor| cursor.hasher.records);
+        let mut number = first_number;
         let mut count_record = |record: &[u8]| {
             if numbers.contains(&number) {
                 on_record(record, part.map(|part| SourcePart { start: number, ..part }));
@@ -164,21 +188,17 @@ impl Load {
 
         let parse_error = |error| input.parse_error(&error);
         if let Some(parquet) = &parsed.parquet {
-            let mut additions = locked(&self.columns).additions(input, None)?;
+            let mut additions = locked(&self.columns).additions(input, None);
             let bytes_before = bytes_read.get();
             parquet.read(input.open_unchanged()?, |record, bytes| {
                 bytes_read.set(bytes_before + bytes);
-                additions
-                    .add_to(record)
-                    .map(&mut count_record)
-                    .map_err(|error| CommandError::usage(error.to_string()))
+                additions.add_to(record).map(&mut count_record).map_err(|error| error.to_string())
             })?;
         } else {
-            let records =
-                input.records(input.hashed_bytes(bytes_read)?, &self.options).map_err(parse_error)?;
-            let mut additions = locked(&self.columns).additions(input, Some(records.format()))?;
+            let records = input.hashed_records(start, bytes_read, &self.options)?;
+            let mut additions = locked(&self.columns).additions(input, Some(records.format()));
             let mut records = records.with_column_types(locked(&self.columns).csv_types(parsed.csv_group));
-            for _ in 0..numbers.start {
+            for _ in first_number..numbers.start {
                 records.check_record().map_err(parse_error)?.ok_or_else(|| input.changed_error())?;
                 count_record(&[]);
             }
@@ -215,6 +235,11 @@ impl Load {
         self.planned.iter().filter(waits).map(|(input, _)| input.name()).collect()
     }
 
+    /// Returns whether a file with new records was removed, replaced or truncated since the load was planned.
+    pub(crate) fn has_changed_file(&self) -> bool {
+        self.planned.iter().any(|(input, step)| step.sends() && input.has_changed())
+    }
+
     /// Returns whether `--resume` could continue this load.
     pub(crate) fn is_resumable(&self) -> bool {
         !self.planned.iter().any(|(input, step)| matches!(step, Step::Untracked) || input.is_spooled())
@@ -247,6 +272,43 @@ impl Load {
             return Ok(());
         }
         Err(CommandError::new(Exit::Incomplete, "the stream has lost acknowledged records during the load"))
+    }
+
+    /// Returns the name of each refused file, with the reason.
+    pub(crate) fn refusals(&self) -> impl Iterator<Item = (String, CommandError)> {
+        self.planned
+            .iter()
+            .filter_map(|(input, step)| Some((input.name(), refusal(input, step, &self.options)?)))
+    }
+
+    fn print_losses(&self) {
+        for path in &self.losses {
+            self.notes.with_repetitions().print_line(&format!(
+                "warning: {} was replaced or removed before its last record was appended: if it was rotated, pass \
+                 the rotated file too, or its directory",
+                escape_control(path)
+            ));
+        }
+    }
+
+    /// Fails if a record is lost, or if one waits although the options say that none may.
+    pub(crate) fn ensure_nothing_left(&self) -> CommandResult<()> {
+        const COMPLETE_HINT: &str = "if the files are finished when the command runs, add --complete";
+        if !self.losses.is_empty() {
+            let message = format!("the end of {} was not appended", list_names(&self.notes, &self.losses));
+            let failure = CommandError::new(Exit::Incomplete, message);
+            return Err(if self.options.is_complete { failure } else { failure.hint(COMPLETE_HINT) });
+        }
+
+        let waiting = self.waiting();
+        if waiting.is_empty() || !(self.options.is_strict || self.options.is_complete) {
+            return Ok(());
+        }
+        let message = format!("the end of {} waits for a later run", list_names(&self.notes, &waiting));
+        let has_open_record = self.planned.iter().any(|(input, _)| input.has_open_record);
+        let hint =
+            if has_open_record { COMPLETE_HINT } else { "run the command again when the files are written" };
+        Err(CommandError::new(Exit::Incomplete, message).hint(hint))
     }
 
     /// Prints why each refused file is refused, and fails if there is one.

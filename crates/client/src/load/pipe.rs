@@ -13,8 +13,11 @@ use intake::{ColumnTypes, Format};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use crate::load::columns::Columns;
+use crate::load::comparison::{Comparer, Extent};
+use crate::load::header::{Header, KeyCounter};
 use crate::load::input::Input;
 use crate::load::options::LoadOptions;
+use crate::load::text::TextSurvey;
 
 /// The beginning has at most this many bytes, or what arrives within this time after the first read.
 const PREFIX_BYTES_MAX: usize = 8 << 20;
@@ -22,6 +25,14 @@ const PREFIX_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// With `--multiline`, a pause this long ends a record, so that the last event of `tail -f` does not wait for the next.
 const IDLE_TIMEOUT: Timespec = Timespec { tv_sec: 1, tv_nsec: 0 };
+
+/// What the first records of a pipe show.
+#[derive(Debug, Default)]
+struct Beginning {
+    types: ColumnTypes,
+    header: Header,
+    remarks: Vec<String>,
+}
 
 /// A reader that adds the number of bytes it reads to a counter.
 struct CountingReader<'a, R> {
@@ -44,7 +55,7 @@ pub(super) fn read(
 ) -> CommandResult<()> {
     let mut pipe = input.open()?;
     let (prefix, has_ended) = read_prefix(&mut pipe).map_err(|error| input.read_error(&error))?;
-    let (types, mut remarks) = survey_prefix(input, options, &prefix, has_ended)?;
+    let Beginning { mut types, header, mut remarks } = survey_prefix(input, options, &prefix, has_ended)?;
 
     let watched = pipe.try_clone().map_err(|error| input.read_error(&error))?;
     let prefix_end = bytes_read.get() + prefix.len() as u64;
@@ -60,7 +71,11 @@ pub(super) fn read(
 
     let mut matched = Input::new(input.path.clone(), false, options);
     matched.path_values.clone_from(&input.path_values);
-    let (group, mut additions) = locked(columns).prepare_pipe(&mut matched, records.format(), types)?;
+    if types.is_complete() && !types.has_values() {
+        types = ColumnTypes::default();
+    }
+    compare(&mut locked(columns), &mut matched, &mut types, header, options, notes)?;
+    let (group, mut additions) = locked(columns).prepare_pipe(&matched, records.format(), types)?;
     let mut records = records.with_column_types(locked(columns).csv_types(group));
 
     // The notes come first, because the pipe may never end. Those that arise later are printed at its end.
@@ -84,6 +99,36 @@ pub(super) fn read(
     Ok(())
 }
 
+/// Finds the table's columns for the beginning of a pipe, prints how they differ, and follows `--parse`.
+fn compare(
+    columns: &mut Columns,
+    input: &mut Input,
+    types: &mut ColumnTypes,
+    mut header: Header,
+    options: &LoadOptions,
+    notes: &Notes,
+) -> CommandResult<()> {
+    columns.forget_lookups();
+    columns.match_csv(input, types)?;
+    if !types.is_empty() {
+        header = Header::explicit(types.names_of_columns());
+    }
+
+    let mut comparer = Comparer::default();
+    if !header.keys.is_empty() {
+        let extent = if header.is_explicit { Extent::WholeFile } else { Extent::Part };
+        comparer.compare(columns, input, &header, extent, options)?;
+        comparer.print_notes(notes);
+    }
+
+    let mut text = TextSurvey::default();
+    text.add(input, &header.lines);
+    match text.finish(comparer.text_column, options, notes) {
+        Some(pin) => columns.pin_lines(&pin),
+        None => Ok(()),
+    }
+}
+
 /// Saves a pipe to a temporary file, so that all of it can be checked before its first record is sent.
 pub(super) fn spool(input: &Input) -> CommandResult<File> {
     let mut pipe = input.open()?;
@@ -99,19 +144,26 @@ fn survey_prefix(
     options: &LoadOptions,
     prefix: &[u8],
     has_ended: bool,
-) -> CommandResult<(ColumnTypes, Vec<String>)> {
+) -> CommandResult<Beginning> {
     let bytes = prefix.chain(PendingInput.take(u64::from(!has_ended)));
-    let mut survey = Default::default();
+    let mut survey = Beginning::default();
     let validate = || {
         let mut records = input.records(bytes, options)?;
+        let format = records.format();
+        let mut keys = KeyCounter::default();
         let result = loop {
             match records.check_record() {
-                Ok(Some(_)) => {}
+                Ok(Some(_)) if format == Format::Csv => {}
+                Ok(Some(record)) => keys.add(record, format),
                 Ok(None) => break Ok(()),
                 Err(error) => break Err(error),
             }
         };
-        survey = (records.column_types(), input.remarks(&records));
+        survey = Beginning {
+            types: records.column_types(),
+            header: keys.finish(),
+            remarks: input.remarks(&records),
+        };
         result
     };
     match validate() {

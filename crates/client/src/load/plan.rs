@@ -9,21 +9,25 @@ use api::reports::sources::{LabelRequest, SourcesReport};
 use cli::process::exit::{Cause, CommandError, CommandResult, Exit};
 use cli::terminal::meter::ProgressMeter;
 use cli::terminal::notes::Notes;
-use intake::{ColumnTypes, Format};
+use host::Clock;
+use intake::Format;
 use quantity::counted;
 use rtrans::Sources;
 use tokio::runtime::Handle;
 
 use crate::client::ApiClient;
+use crate::load::cache::FileCache;
 use crate::load::columns::Columns;
-use crate::load::files::{expand, is_named_parquet};
+use crate::load::comparison::{Comparer, Extent};
+use crate::load::files::{ListedFile, Listing, is_named_parquet};
 use crate::load::input::Input;
 use crate::load::known::KnownFiles;
-use crate::load::matching::{Fingerprint, Matching};
-use crate::load::options::LoadOptions;
+use crate::load::matching::{Fingerprint, Match, Matching};
+use crate::load::options::{LoadOptions, ParseOption};
 use crate::load::path_values::PartitionTypes;
-use crate::load::progress::{Planner, Step};
-use crate::load::survey::Surveyor;
+use crate::load::progress::{History, Planner, Step};
+use crate::load::survey::{LastFile, Surveyor};
+use crate::load::text::TextSurvey;
 use crate::load::{Load, pipe};
 use crate::parquet::ParquetLoad;
 
@@ -42,6 +46,7 @@ pub(super) fn plan(
     runtime: &Handle,
     options: &LoadOptions,
     spools: &mut BTreeMap<PathBuf, Arc<File>>,
+    cache: &mut FileCache,
 ) -> CommandResult<Plan> {
     let notes = &client.notes;
     let mut planned = inspect(options, notes, spools)?;
@@ -49,7 +54,7 @@ pub(super) fn plan(
     let report = runtime.block_on(fetch_known(client, options, &planned))?;
     let is_tracked = report.is_some();
     let known = report.map(KnownFiles::from).unwrap_or_default();
-    let files = hash(&mut planned, &known, options, notes)?;
+    let files = hash(&mut planned, &known, cache, options, notes)?;
     let matching = Matching::new(&known, &files, options.resumes());
     let mut steps = Planner::new(options, &known, &matching);
 
@@ -69,29 +74,85 @@ pub(super) fn plan(
         parquet: &mut parquet,
         has_named_data: planned.iter().any(|(input, _)| input.is_from_directory && is_named_data(input)),
         keys: BTreeSet::new(),
-        csv_types: ColumnTypes::default(),
+        cache,
+        comparer: Comparer::default(),
+        text: TextSurvey::default(),
+        last: LastFile::default(),
     };
 
     for (index, ((input, step), file)) in planned.iter_mut().zip(&files).enumerate() {
         let Some(file) = file else { continue };
-        let labels_before = steps.label_count();
-        let planned = steps.step(input, file, matching.of(index), &mut surveyor);
-        *step = match planned.and_then(|step| surveyor.add_columns(input, step.sends()).map(|()| step)) {
-            Ok(step) if !is_tracked && step.sends() => Step::Untracked,
-            Ok(step) => step,
-            Err(failure) => {
-                steps.take_back_labels(labels_before);
-                step_after(failure, input, options)?
-            }
-        };
+        let found = matching.of(index);
+        if let Some(delayed) = surveyor.cache.delayed_step(input, Some(&found)) {
+            *step = delayed;
+            continue;
+        }
+        let began = Clock::system().monotonic();
+        *step = plan_file(input, file, found.clone(), &mut steps, &mut surveyor)?;
+        input.read_time += Clock::system().monotonic().saturating_sub(began);
+        surveyor.cache.back_off(input, Some(&found), step);
+        if !is_tracked && step.sends() {
+            *step = Step::Untracked;
+        }
     }
 
-    let keys = surveyor.keys;
+    let Surveyor { keys, mut comparer, text, .. } = surveyor;
+    cache.keep(planned.iter().map(|(input, _)| input));
+    // The first load of `--follow` may have no lines yet, and the next ones need the pin.
+    if matches!(options.parse, Some(ParseOption::Pin(_))) && known.oldest_first().len() == 0 {
+        comparer.look_up_text(&mut columns)?;
+    }
+    comparer.print_notes(notes);
+    let line_pin = text.finish(comparer.text_column.map(|found| cache.text_column(found)), options, notes);
+    let losses = if options.resumes() { find_losses(&planned, &files, &mut steps) } else { Vec::new() };
+
     parquet.finish_validation(notes);
     columns.plan_added(Some(&parquet))?;
     let labels = if known.has_labels { steps.finish() } else { Vec::new() };
-    let load = Load { options: options.clone(), notes: notes.clone(), planned, columns: Mutex::new(columns) };
+    let columns = Mutex::new(columns);
+    let load = Load { options: options.clone(), notes: notes.clone(), planned, columns, line_pin, losses };
     Ok(Plan { load, labels, keys, is_incomplete: known.is_incomplete })
+}
+
+fn plan_file(
+    input: &mut Input,
+    file: &Fingerprint,
+    found: Match,
+    steps: &mut Planner<'_>,
+    surveyor: &mut Surveyor<'_>,
+) -> CommandResult<Step> {
+    let labels_before = steps.label_count();
+    let planned = steps.step(input, file, found, surveyor).and_then(|step| {
+        let is_part = matches!(&step, Step::Send { numbers, .. } if numbers.start > 0);
+        if step.sends() {
+            surveyor.add_columns(input, if is_part { Extent::Part } else { Extent::WholeFile })?;
+        }
+        Ok(step)
+    });
+    planned.or_else(|failure| {
+        steps.take_back_labels(labels_before);
+        step_after(failure, input, surveyor.options)
+    })
+}
+
+/// Returns the paths of the files whose last records can no longer be loaded.
+fn find_losses(
+    planned: &[(Input, Step)],
+    files: &[Option<Fingerprint>],
+    steps: &mut Planner<'_>,
+) -> Vec<String> {
+    let mut replaced = BTreeSet::new();
+    for ((_, step), file) in planned.iter().zip(files) {
+        match (step, file) {
+            // It may be the missing file, under another name.
+            (Step::Wait, _) => return Vec::new(),
+            (Step::Send { history: History::Replaced, .. }, Some(file)) => {
+                replaced.insert(file.path.as_str());
+            }
+            _ => {}
+        }
+    }
+    steps.find_losses(&replaced)
 }
 
 fn inspect(
@@ -99,14 +160,19 @@ fn inspect(
     notes: &Notes,
     spools: &mut BTreeMap<PathBuf, Arc<File>>,
 ) -> CommandResult<Vec<(Input, Step)>> {
-    let paths = expand(options, notes)?;
-    let partitions = PartitionTypes::of(paths.iter().map(|(path, _)| path.as_path()));
+    let listing = Listing::of(options)?;
+    if !options.follows {
+        listing.print_notes(notes);
+    }
+    listing.ensure_none_empty(options)?;
+
+    let partitions = PartitionTypes::of(listing.files.iter().map(|file| file.path.as_path()));
     let mut planned = Vec::new();
-    for (path, is_from_directory) in paths {
+    for ListedFile { path, is_from_directory, failure } in listing.files {
         let mut input = Input::new(path, is_from_directory, options);
         input.path_values = partitions.values_of(&input.path, options.filename.as_deref());
         let mut step = Step::Untracked;
-        if let Err(failure) = input.inspect(spools.get(&input.path).cloned()) {
+        if let Some(failure) = failure.or_else(|| input.inspect(spools.get(&input.path).cloned()).err()) {
             step = step_after(failure, &input, options)?;
         } else if input.file.is_none() && options.resumes() {
             return Err(CommandError::usage(format!("--resume needs files, and {} is a pipe", input.name())).hint(
@@ -139,7 +205,8 @@ async fn fetch_known(
         client.notes.note(&format!("{reason}, so this load cannot be resumed"));
         return Ok(None);
     }
-    if inputs.iter().all(|(input, _)| input.file.is_none() || input.is_spooled()) {
+    // A load that resumes also looks for files that are gone.
+    if !options.resumes() && inputs.iter().all(|(input, _)| input.file.is_none() || input.is_spooled()) {
         return Ok(None);
     }
     let report = client.get_if_supported::<SourcesReport>(&[&options.stream, "sources"]).await?;
@@ -158,6 +225,7 @@ async fn fetch_known(
 fn hash(
     planned: &mut [(Input, Step)],
     known: &KnownFiles,
+    cache: &mut FileCache,
     options: &LoadOptions,
     notes: &Notes,
 ) -> CommandResult<Vec<Option<Fingerprint>>> {
@@ -166,10 +234,23 @@ fn hash(
     let mut bytes_done = 0;
     let mut files = Vec::new();
     for (input, step) in planned {
-        files.push(match input.fingerprint(known, options.resumes()) {
+        if let Some(delayed) = cache.delayed_step(input, None) {
+            *step = delayed;
+            files.push(None);
+            continue;
+        }
+
+        let began = Clock::system().monotonic();
+        // Any other file is hashed again, because it may begin with what the stream has learned since.
+        let earlier =
+            cache.read_state(input).filter(|state| state.is_known(known) || cache.is_delayed(input));
+        let file = input.fingerprint(known, options, earlier);
+        input.read_time = Clock::system().monotonic().saturating_sub(began);
+        files.push(match file {
             Ok(file) => file,
             Err(failure) => {
                 *step = step_after(failure, input, options)?;
+                cache.back_off(input, None, step);
                 None
             }
         });
@@ -183,8 +264,9 @@ fn hash(
 /// send the file alone.
 fn step_after(failure: CommandError, input: &Input, options: &LoadOptions) -> CommandResult<Step> {
     let is_being_written = input.may_grow && failure.cause == Cause::UnfinishedFile;
-    let has_changed = input.is_from_directory && !input.path.exists() || input.has_changed();
-    let is_about_file = !matches!(failure.cause, Cause::Request | Cause::MissingScope);
+    let has_changed = ((input.is_from_directory || options.follows) && failure.exit == Exit::NotFound)
+        || input.has_changed();
+    let is_about_file = !matches!(failure.cause, Cause::Request | Cause::MissingScope | Cause::InvalidToken);
     match options.resumes() {
         true if is_being_written || has_changed => Ok(Step::Wait),
         true if is_about_file => Ok(Step::Invalid(failure)),

@@ -2,16 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::path::Path;
 
 use api::reports::sources::{Label, LabelRequest, encode_key};
 use cli::args::stream::InputFormat;
 use cli::process::exit::{CommandError, CommandResult};
-use cli::terminal::output::escape_control;
 use intake::Format;
 use rtrans::{SourceKey, Sources};
 use streams::LoadMode;
 
-use crate::load::identity::{FileState, Split, Version};
+use crate::load::identity::{Directory, FileState, Split, Version};
 use crate::load::input::Input;
 use crate::load::known::{Entry, EntryId, KnownFiles};
 use crate::load::matching::{Doubt, Fingerprint, Match, Matching};
@@ -113,10 +113,19 @@ impl<'a> Planner<'a> {
         };
         let survey = surveyor.survey(input, self.known, None)?;
         let edited = self.matching.edited(file, &survey);
+        // The stream remembers an export whose only row waits, so that a later run notices if that row is lost.
+        let has_waiting_row = input.format == Format::Csv && survey.split.has_open_record;
+        let is_certain = doubt.is_none() && edited.is_none() && !self.has_lost_progress();
         match (doubt, edited) {
-            _ if survey.records == 0 => Ok(Step::Nothing),
+            _ if survey.records == 0 && !(has_waiting_row && is_certain) => Ok(Step::Nothing),
             _ if self.has_lost_progress() => Ok(self.step_in_doubt(file, &survey, Doubt::ProgressLost, None)),
             (Some(doubt), _) => Ok(self.step_in_doubt(file, &survey, doubt, id)),
+            (None, _)
+                if let Some(id) = self.matching.truncated_original(file, &survey)
+                    && surveyor.cache.is_recent(survey.hasher.digest) =>
+            {
+                Ok(self.step_of_new(file, &survey, History::Known, survey.records, Some(self.known.get(id))))
+            }
             (None, Some(_)) => Ok(self.step_in_doubt(file, &survey, Doubt::Edited, edited)),
             (None, None) => {
                 surveyor.ensure_data(input, &survey)?;
@@ -124,9 +133,9 @@ impl<'a> Planner<'a> {
                     [] => History::New,
                     _ => History::Replaced,
                 };
-                if history == History::Replaced && self.options.resumes() {
+                let has_records = |id: &EntryId| self.known.get(*id).progress.records > 0;
+                if self.options.resumes() && self.known.at_path(&file.path).iter().any(has_records) {
                     surveyor.ensure_known_header(input)?;
-                    self.warn_of_unsent_end(input, file, surveyor);
                 }
                 Ok(self.step_of_new(file, &survey, history, 0, None))
             }
@@ -137,17 +146,32 @@ impl<'a> Planner<'a> {
         self.known.is_progress_lost && self.options.resumes()
     }
 
-    /// Warns if the previous file at this path had a waiting record, and the command lacks that file.
-    fn warn_of_unsent_end(&self, input: &Input, file: &Fingerprint, surveyor: &Surveyor<'_>) {
-        let Some(&previous) = self.known.at_path(&file.path).last() else { return };
-        let split = self.splits.get(&self.known.get(previous).version.split);
-        if split.is_some_and(|split| split.has_open_record) && !self.matching.is_claimed(previous) {
-            surveyor.notes.print_line(&format!(
-                "warning: {} was replaced before its last record was appended: pass the rotated file too, or its \
-                 directory",
-                escape_control(&input.name())
-            ));
+    /// Returns the paths of the known files that are gone, although the stream lacks their last records. `replaced` has
+    /// the paths at which the command has a new file. Each loss is found once.
+    pub(super) fn find_losses(&mut self, replaced: &BTreeSet<&str>) -> Vec<String> {
+        let mut losses = Vec::new();
+        for (id, entry) in self.known.oldest_first() {
+            let Some((path, state)) = entry.path().zip(entry.state.as_ref()) else { continue };
+            let is_unfinished =
+                self.has_open_record(entry.version) || entry.progress.records < entry.version.records;
+            let is_last = self.known.at_path(path).last() == Some(&id);
+            let is_reported = state.directory == Some(Directory::REPORTED);
+            if !is_unfinished || !is_last || is_reported || self.matching.is_claimed(id) {
+                continue;
+            }
+
+            if replaced.contains(path) {
+                losses.push(path.to_owned());
+            } else if state.directory.is_some()
+                && state.directory == Directory::of(path)
+                && !Path::new(path).exists()
+            {
+                losses.push(path.to_owned());
+                let reported = FileState { directory: Some(Directory::REPORTED), ..state.clone() };
+                self.labels.push(relabelled(entry, Label::new(path.to_owned(), &reported.encode())));
+            }
         }
+        losses
     }
 
     fn step_of_known(
@@ -182,7 +206,7 @@ impl<'a> Planner<'a> {
             keep_line_joining(input, split, surveyor)?;
         }
 
-        let survey = surveyor.survey(input, self.known, Some(version.records))?;
+        let survey = surveyor.survey(input, self.known, Some(entry))?;
         let is_cut = split.is_some_and(|split| {
             !split.has_open_record && matches!(split.format, Some(Format::Csv | Format::Lines))
         }) && file.prefix_for(&version.content).is_some_and(|prefix| prefix.splits_line);
@@ -307,6 +331,7 @@ impl<'a> Planner<'a> {
         let moved_from = entry.path().filter(|old| !file.path.is_empty() && *old != file.path);
         let path = if file.path.is_empty() { entry.path().unwrap_or_default() } else { &file.path };
         state.inode = file.inode;
+        state.directory = self.directory_of(file, state.version);
         let label = Label::new(path.to_owned(), &state.encode());
         if entry.label.as_ref() != Some(&label) {
             self.labels.push(relabelled(entry, label));
@@ -323,13 +348,23 @@ impl<'a> Planner<'a> {
 
     fn state_of(&self, file: &Fingerprint, survey: &Survey) -> FileState {
         let split = survey.split.digest(self.options.each.as_ref());
+        let version = Version { content: file.content, split, records: survey.records, copy: 0 };
         FileState {
-            version: Version { content: file.content, split, records: survey.records, copy: 0 },
+            version,
             inode: file.inode,
             records_digest: survey.hasher.digest,
             starts: survey.hasher.starts,
             samples: survey.hasher.samples(),
+            directory: self.directory_of(file, version),
         }
+    }
+
+    fn directory_of(&self, file: &Fingerprint, version: Version) -> Option<Directory> {
+        self.has_open_record(version).then(|| Directory::of(&file.path)).flatten()
+    }
+
+    fn has_open_record(&self, version: Version) -> bool {
+        self.splits.get(&version.split).is_some_and(|split| split.has_open_record)
     }
 
     pub(super) fn label_count(&self) -> usize {

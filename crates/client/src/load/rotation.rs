@@ -36,6 +36,12 @@ pub(super) fn paths_before_rotation(path: &str) -> Vec<String> {
     paths
 }
 
+/// Returns whether `name` is `original` with a number or a date after it, as in `app.log.1` and `app.log-20260301.gz`.
+pub(super) fn is_rotated_name(original: &str, name: &str) -> bool {
+    let suffix = name.strip_prefix(original).unwrap_or_default();
+    matches!(suffix.as_bytes(), [b'.' | b'-' | b'_', b'0'..=b'9', ..])
+}
+
 /// Returns whether compression or rotation explains a new path. Rotation may also change the directory.
 pub(super) fn may_be_rotated(old: &str, new: &str) -> bool {
     let is_number =

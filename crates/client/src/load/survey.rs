@@ -1,7 +1,8 @@
 //! The first pass over a file: validates all its records, hashes them, and finds the columns that they need.
 
 use std::cell::Cell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use api::reports::column_plan::csv_header;
 use api::reports::columns::DECLARED_COLUMNS_MAX;
@@ -10,20 +11,27 @@ use cli::terminal::meter::ProgressMeter;
 use cli::terminal::notes::Notes;
 use intake::raw_json::entries;
 use intake::{ColumnTypes, Format};
+use xxhash_rust::xxh3::xxh3_64;
 
+use crate::load::blocks::BLOCK_BYTES;
+use crate::load::cache::{FileCache, RECENT_DIGESTS_MAX};
 use crate::load::columns::Columns;
+use crate::load::comparison::{Comparer, Extent};
 use crate::load::files::is_named_parquet;
+use crate::load::header::{Header, KeyCounter};
 use crate::load::identity::{RecordHasher, Split};
-use crate::load::input::{Input, Parsed, record_bytes_max};
-use crate::load::known::KnownFiles;
+use crate::load::input::{Cursor, Input, Parsed, record_bytes_max};
+use crate::load::known::{Entry, KnownFiles};
 use crate::load::options::LoadOptions;
 use crate::load::path_values::Additions;
-use crate::parquet::ParquetLoad;
+use crate::load::text::TextSurvey;
+use crate::parquet::{ParquetFile, ParquetLoad, Row, WantedRows};
 
 #[derive(Debug)]
 pub(super) struct Survey {
     pub(super) split: Split,
     pub(super) records: u64,
+    /// Of Parquet, it has only a sample of the records.
     pub(super) hasher: RecordHasher,
     /// The digest of as many first records as the file's known version has.
     pub(super) known_digest: Option<u64>,
@@ -43,8 +51,19 @@ pub(super) struct Surveyor<'a> {
     pub(super) has_named_data: bool,
     /// The top-level keys of JSON records, if they are needed.
     pub(super) keys: BTreeSet<Vec<u8>>,
-    /// The CSV columns of the last file. They count only if the file is sent.
-    pub(super) csv_types: ColumnTypes,
+    pub(super) cache: &'a mut FileCache,
+    pub(super) comparer: Comparer,
+    pub(super) text: TextSurvey,
+    pub(super) last: LastFile,
+}
+
+/// What the last file has. It counts only if the file is sent.
+#[derive(Debug, Default)]
+pub(super) struct LastFile {
+    csv_types: ColumnTypes,
+    header: Header,
+    /// With `--follow`, the digest of its records after each of the last ones.
+    digests: VecDeque<u64>,
 }
 
 impl Survey {
@@ -63,69 +82,65 @@ impl Survey {
 }
 
 impl Surveyor<'_> {
-    /// Parses a whole file, and prints notes on how it is interpreted. `known_records` are those of its known version.
+    /// Parses a file, and prints notes on how it is interpreted. `entry` is its known version.
     pub(super) fn survey(
         &mut self,
         input: &mut Input,
         known: &KnownFiles,
-        known_records: Option<u64>,
+        entry: Option<&Entry>,
     ) -> CommandResult<Survey> {
         let mut survey = Survey {
             split: Split { format: None, is_multiline: false, has_open_record: false },
             records: 0,
             hasher: RecordHasher::default(),
-            known_digest: None,
+            known_digest: entry
+                .filter(|entry| entry.version.records == 0)
+                .map(|_| RecordHasher::default().digest),
             shorter_digests: Vec::new(),
             known_samples: BTreeSet::new(),
             header_bytes: 0,
         };
-        self.csv_types = ColumnTypes::default();
-
-        let mut meter = ProgressMeter::new(self.notes, "checked");
-        let bytes_total = input.bytes();
-        let mut bytes_reported = 0;
-        let mut on_record = |record: &[u8], bytes_read: u64| {
-            survey.add(record, known, known_records);
-            if std::mem::replace(&mut bytes_reported, bytes_read) != bytes_read {
-                meter.show(bytes_read, bytes_total, String::new);
-            }
-        };
+        self.last = LastFile::default();
 
         let mut parquet = None;
+        let mut start = None;
         if input.file.as_ref().is_some_and(|file| file.is_parquet) {
-            if self.options.each.is_some() {
-                return Err(CommandError::usage(format!(
-                    "{} is a Parquet file, and --each needs JSON",
-                    input.name()
-                )));
-            }
-            let match_header = &mut |paths| self.columns.match_header(paths);
-            let file = input.open_unchanged()?;
-            let validated =
-                self.parquet.validate(&input.path, file, record_bytes_max(), match_header, on_record)?;
-            self.columns.match_path_values(input, &validated.keys())?;
-            parquet = Some(validated);
+            // A known file may have any of these rows as a sample.
+            let may_be_edited = entry.is_none() && self.options.resumes() && known.has_parquet();
+            let wanted = if may_be_edited { WantedRows::All } else { WantedRows::Sample };
+            parquet = Some(self.survey_parquet(input, known, wanted, &mut survey)?);
         } else {
-            (survey.split, survey.header_bytes) = self.survey_text(input, &mut on_record)?;
+            start = self.survey_text(input, known, entry, &mut survey)?;
         }
 
         input.has_open_record = survey.split.has_open_record;
         Surveyor::ensure_not_broken_parquet(input, &survey)?;
-        if survey.records == 0 && !input.has_open_record {
+        if survey.records == 0 && !input.has_open_record && !self.options.follows {
             self.notes.note(&format!("{} has no records", input.name()));
         }
         let format_name = survey.split.format_name();
-        input.parsed = Some(Parsed { records: survey.records, format_name, csv_group: None, parquet });
+        input.parsed = Some(Parsed { records: survey.records, format_name, csv_group: None, parquet, start });
         Ok(survey)
     }
 
-    /// Adds the columns of the file that was parsed last, if it is sent.
-    pub(super) fn add_columns(&mut self, input: &mut Input, is_sent: bool) -> CommandResult<()> {
-        let types = std::mem::take(&mut self.csv_types);
-        if !is_sent {
-            return Ok(());
+    /// Compares the columns of the file that was parsed last with the table's, and adds them. The file is sent.
+    pub(super) fn add_columns(&mut self, input: &mut Input, extent: Extent) -> CommandResult<()> {
+        let LastFile { mut csv_types, mut header, digests } = std::mem::take(&mut self.last);
+        if !csv_types.is_empty() {
+            self.columns.match_csv(input, &mut csv_types)?;
+            header = Header::explicit(csv_types.names_of_columns());
         }
-        let group = self.columns.add_csv(input, types)?;
+
+        let has_new_keys = self.cache.add_compared(header.paths());
+        let needs_comparison = !self.options.follows || extent == Extent::WholeFile || has_new_keys;
+        if needs_comparison && !header.keys.is_empty() {
+            self.comparer.compare(self.columns, input, &header, extent, self.options)?;
+        }
+        if extent == Extent::WholeFile {
+            self.text.add(input, &header.lines);
+        }
+
+        let group = self.columns.add_csv(input, csv_types)?;
         self.columns.add_path_values(&input.path_values);
         if let Some(parsed) = &mut input.parsed {
             parsed.csv_group = group;
@@ -133,48 +148,139 @@ impl Surveyor<'_> {
                 self.parquet.add(parquet);
             }
         }
+        self.cache.add_recent(digests);
         Ok(())
     }
 
-    /// Returns how the file is split, and the length of its header.
+    fn survey_parquet(
+        &mut self,
+        input: &mut Input,
+        known: &KnownFiles,
+        wanted: WantedRows,
+        survey: &mut Survey,
+    ) -> CommandResult<ParquetFile> {
+        if self.options.each.is_some() {
+            return Err(CommandError::usage(format!(
+                "{} is a Parquet file, and --each needs JSON",
+                input.name()
+            )));
+        }
+
+        let mut meter = ProgressMeter::new(self.notes, "checked");
+        let on_row = |Row { record, is_in_sample, bytes_read }: Row<'_>| {
+            let hash = if is_in_sample { survey.hasher.add(record) } else { xxh3_64(record) };
+            if !known.with_sample(hash).is_empty() {
+                survey.known_samples.insert(hash);
+            }
+            if is_in_sample {
+                meter.show(bytes_read, input.bytes(), String::new);
+            }
+        };
+        let match_header = &mut |paths| self.columns.match_header(paths);
+        let file = input.open_unchanged()?;
+        let validated =
+            self.parquet.validate(&input.path, file, record_bytes_max(), match_header, wanted, on_row)?;
+
+        let keys = validated.keys();
+        self.columns.match_path_values(input, &keys)?;
+        self.last.header = Header::explicit(keys.iter().map(String::as_str));
+        survey.records = validated.records();
+        Ok(validated)
+    }
+
+    /// Returns the last cursor before the last known record. That record is always read again, because it may have grown.
     fn survey_text(
         &mut self,
         input: &mut Input,
-        mut on_record: impl FnMut(&[u8], u64),
-    ) -> CommandResult<(Split, u64)> {
+        known: &KnownFiles,
+        entry: Option<&Entry>,
+        survey: &mut Survey,
+    ) -> CommandResult<Option<Arc<Cursor>>> {
+        let known_records = entry.map(|entry| entry.version.records);
+        let sent_records = entry.filter(|_| self.options.resumes()).map_or(0, |entry| entry.progress.records);
+        let precedes_known_end = |cursor: &Cursor| Some(cursor.hasher.records) < known_records;
+        let is_read_alike =
+            |cursor: &Cursor| cursor.format == input.format && cursor.is_multiline == input.is_multiline;
+        let mut start =
+            input.cursor.clone().filter(|cursor| precedes_known_end(cursor) && is_read_alike(cursor));
+
         let bytes_read = Cell::new(0);
-        let records = input.records(input.hashed_bytes(&bytes_read)?, self.options);
-        let mut records = records.map_err(|error| input.parse_error(&error))?;
+        let mut records = input.hashed_records(start.as_deref(), &bytes_read, self.options)?;
         let format = records.format();
-        let header_bytes = records.offset();
         let is_csv = format == Format::Csv;
+        if let Some(cursor) = &start {
+            survey.hasher.clone_from(&cursor.hasher);
+            survey.records = cursor.hasher.records;
+        }
+        survey.header_bytes = records.offset();
+        let mut additions = Additions::default();
         if !is_csv {
             self.columns.match_path_values(input, &[])?;
+            additions = self.columns.additions(input, Some(format));
         }
 
-        let mut additions =
-            if is_csv { Additions::default() } else { self.columns.additions(input, Some(format))? };
-        while let Some(record) = records.check_record().map_err(|error| input.parse_error(&error))? {
-            on_record(record, bytes_read.get());
-            additions.add_to(record).map_err(|error| input.parse_error(&error))?;
-            if self.options.needs_trial() && !is_csv && self.keys.len() < DECLARED_COLUMNS_MAX {
-                for entry in
-                    entries(record).filter(|entry| !self.keys.contains(entry.key)).collect::<Vec<_>>()
-                {
-                    self.keys.insert(entry.key.to_vec());
+        let mut meter = ProgressMeter::new(self.notes, "checked");
+        let mut keys = KeyCounter::default();
+        let mut next_cursor_at = records.offset() + BLOCK_BYTES;
+        loop {
+            let mut checkpoint = None;
+            if records.offset() >= next_cursor_at {
+                next_cursor_at = records.offset() + BLOCK_BYTES;
+                checkpoint = self.options.resumes().then(|| records.checkpoint()).flatten();
+                meter.show(bytes_read.get(), input.bytes(), String::new);
+            }
+            let Some(record) = records.check_record().map_err(|error| input.parse_error(&error))? else {
+                break;
+            };
+            if let Some(checkpoint) = checkpoint {
+                let hasher = survey.hasher.clone();
+                let cursor =
+                    Arc::new(Cursor { checkpoint, hasher, format, is_multiline: input.is_multiline });
+                if precedes_known_end(&cursor) {
+                    start = Some(Arc::clone(&cursor));
                 }
+                input.cursor = Some(cursor);
+            }
+
+            survey.add(record, known, known_records);
+            additions.add_to(record).map_err(|error| input.parse_error(&error))?;
+            if survey.records > sent_records {
+                self.add_recent(survey.hasher.digest);
+                if !is_csv {
+                    keys.add(record, format);
+                }
+            }
+            if self.options.needs_trial() && !is_csv {
+                self.add_trial_keys(record);
             }
         }
 
         for remark in input.remarks(&records) {
             self.notes.note(&remark);
         }
-        self.csv_types = records.column_types();
+        self.last.csv_types = records.column_types();
+        self.last.header = keys.finish();
         let is_multiline = input.is_multiline && format == Format::Lines;
-        Ok((
-            Split { format: Some(format), is_multiline, has_open_record: records.has_open_record() },
-            header_bytes,
-        ))
+        survey.split =
+            Split { format: Some(format), is_multiline, has_open_record: records.has_open_record() };
+        Ok(start)
+    }
+
+    fn add_recent(&mut self, digest: u64) {
+        if self.options.follows {
+            if self.last.digests.len() == RECENT_DIGESTS_MAX {
+                self.last.digests.pop_front();
+            }
+            self.last.digests.push_back(digest);
+        }
+    }
+
+    fn add_trial_keys(&mut self, record: &[u8]) {
+        for entry in entries(record) {
+            if self.keys.len() < DECLARED_COLUMNS_MAX && !self.keys.contains(entry.key) {
+                self.keys.insert(entry.key.to_vec());
+            }
+        }
     }
 
     fn ensure_not_broken_parquet(input: &Input, survey: &Survey) -> CommandResult<()> {
@@ -209,7 +315,7 @@ impl Surveyor<'_> {
         if csv.has_header || !csv.columns.is_empty() {
             return Ok(());
         }
-        let found = self.columns.match_header(csv_header(&self.csv_types))?;
+        let found = self.columns.match_header(csv_header(&self.last.csv_types))?;
         if found.is_empty() || found.iter().any(|column| column.kind.is_some() || column.is_declared) {
             return Ok(());
         }

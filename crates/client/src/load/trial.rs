@@ -78,6 +78,7 @@ impl Trial {
         let mut pins: Vec<Pin> =
             new.filter_map(|column| Pin::guess(&column.path, column.kind.as_deref(), None).ok()).collect();
         before.position_guesses(&[], &mut pins);
+        pins.extend(load.line_pin.clone());
         let mut widenings = columns.plan.widenings().to_vec();
         drop(columns);
 

@@ -1,6 +1,7 @@
 //! Parquet input for `loghold append`. Each row becomes a JSON record, and the files' types are declared as guesses.
 //!
-//! Like every file, a Parquet file is read twice: first to validate all its values, then to append them.
+//! Like every file, a Parquet file is read twice: first to validate all its values, then to append them. The first pass
+//! converts only a sample of the rows, by which a later load recognizes an edited version of the file.
 
 mod annotations;
 mod caveats;
@@ -11,6 +12,7 @@ mod records;
 mod scalars;
 mod schema;
 mod types;
+mod whole_columns;
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -18,6 +20,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use api::reports::columns::ColumnType;
+use arrow_array::RecordBatch;
 use cli::process::exit::{CommandError, CommandResult};
 use cli::process::input::display_name;
 use cli::terminal::notes::Notes;
@@ -30,11 +33,32 @@ use crate::parquet::header::Targets;
 use crate::parquet::records::RecordBuilder;
 use crate::parquet::schema::{Column, SourceColumns, file_columns};
 use crate::parquet::types::{Fields, TableTypes, fields_of};
+use crate::parquet::whole_columns::{Records, RowError};
 use crate::report::StreamDetails;
 
 pub(crate) use caveats::listed;
 pub(crate) use decoder::is_parquet;
 pub(crate) use types::conflict_notes;
+
+/// The sample has the first so many rows, and then one in [`SAMPLE_STEP`].
+const SAMPLED_FIRST_ROWS: u64 = 1024;
+const SAMPLE_STEP: u64 = 64;
+
+/// The rows whose records a validation passes on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WantedRows {
+    Sample,
+    All,
+}
+
+/// A record of a file.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Row<'a> {
+    pub(crate) record: &'a [u8],
+    pub(crate) is_in_sample: bool,
+    /// An estimate of the file's bytes that were read so far.
+    pub(crate) bytes_read: u64,
+}
 
 /// Returns the table's column for each path of a header.
 type MatchHeader<'a> = &'a mut dyn FnMut(Vec<String>) -> CommandResult<Vec<ColumnType>>;
@@ -78,14 +102,15 @@ impl ParquetLoad {
         Ok(load)
     }
 
-    /// Converts all rows of a file without keeping them. `on_record` also gets the number of bytes read so far.
+    /// Validates all values of a file, and calls `on_row` with the `wanted` rows.
     pub(crate) fn validate(
         &mut self,
         path: &Path,
         file: File,
         record_bytes_max: usize,
         match_header: MatchHeader<'_>,
-        mut on_record: impl FnMut(&[u8], u64),
+        wanted: WantedRows,
+        mut on_row: impl FnMut(Row<'_>),
     ) -> CommandResult<ParquetFile> {
         let (targets, fields, records) = Default::default();
         let source = self.source.clone();
@@ -96,9 +121,33 @@ impl ParquetLoad {
         validated.targets.apply(&mut columns, &mut self.caveats);
         validated.fields = fields_of(&columns);
         self.has_export |= export.is_some();
-        let builder = RecordBuilder::new(columns, export, self.source.clone(), record_bytes_max);
-        validated.records = validated.convert(&decoder, builder, &mut self.caveats, |record, bytes| {
-            on_record(record, bytes);
+
+        let mut builder = RecordBuilder::new(columns, export, self.source.clone(), record_bytes_max);
+        let caveats = &mut self.caveats;
+        validated.records = validated.each_batch(&decoder, |batch, rows_before, bytes_read| {
+            let is_in_sample = |row: usize| {
+                let number = rows_before + row as u64;
+                number < SAMPLED_FIRST_ROWS || number.is_multiple_of(SAMPLE_STEP)
+            };
+            let mut on_record = |row: usize, record: &[u8]| {
+                if wanted == WantedRows::All || is_in_sample(row) {
+                    on_row(Row { record, is_in_sample: is_in_sample(row), bytes_read });
+                }
+                Ok(())
+            };
+            let Some(columns) = builder.independent_columns() else {
+                return convert(&mut builder, batch, record_bytes_max, caveats, on_record);
+            };
+
+            let may_be_too_large =
+                whole_columns::validate(columns, batch, record_bytes_max, caveats)? > record_bytes_max;
+            if wanted == WantedRows::All || may_be_too_large {
+                return convert(&mut builder, batch, record_bytes_max, caveats, on_record);
+            }
+            for row in (0..batch.num_rows()).filter(|row| is_in_sample(*row)) {
+                let record = builder.build(batch, row, &mut Caveats::default());
+                on_record(row, record.map_err(|reason| RowError { row, reason })?)?;
+            }
             Ok(())
         })?;
         Ok(validated)
@@ -137,6 +186,10 @@ impl ParquetLoad {
 }
 
 impl ParquetFile {
+    pub(crate) fn records(&self) -> u64 {
+        self.records
+    }
+
     /// Returns the top-level keys of its records.
     pub(crate) fn keys(&self) -> Vec<String> {
         self.fields.iter().map(|(key, _)| key.clone()).collect()
@@ -146,7 +199,7 @@ impl ParquetFile {
     pub(crate) fn read(
         &self,
         file: File,
-        on_record: impl FnMut(&[u8], u64) -> CommandResult<()>,
+        mut on_record: impl FnMut(&[u8], u64) -> Result<(), String>,
     ) -> CommandResult<()> {
         // The validation has already reported them.
         let mut caveats = Caveats::default();
@@ -155,8 +208,13 @@ impl ParquetFile {
             return Err(self.error(CommandError::usage("the file has changed since it was validated")));
         }
         self.targets.apply(&mut columns, &mut caveats);
-        let builder = RecordBuilder::new(columns, export, self.source.clone(), self.record_bytes_max);
-        self.convert(&decoder, builder, &mut caveats, on_record).map(drop)
+        let mut builder = RecordBuilder::new(columns, export, self.source.clone(), self.record_bytes_max);
+        self.each_batch(&decoder, |batch, _, bytes_read| {
+            let on_record =
+                |row, record: &[u8]| on_record(record, bytes_read).map_err(|reason| RowError { row, reason });
+            convert(&mut builder, batch, self.record_bytes_max, &mut caveats, on_record)
+        })?;
+        Ok(())
     }
 
     fn open(
@@ -173,27 +231,45 @@ impl ParquetFile {
         Ok((decoder, columns, export))
     }
 
-    /// Returns the number of records.
-    fn convert(
+    /// Calls `on_batch` with each batch, the number of rows before it, and the bytes read. Returns the number of rows.
+    fn each_batch(
         &self,
         decoder: &Decoder,
-        mut builder: RecordBuilder,
-        caveats: &mut Caveats,
-        mut on_record: impl FnMut(&[u8], u64) -> CommandResult<()>,
+        mut on_batch: impl FnMut(&RecordBatch, u64, u64) -> Result<(), RowError>,
     ) -> CommandResult<u64> {
-        let mut records = 0;
+        let mut rows = 0;
         let result = decoder.each_batch(|batch, bytes_read| {
-            for row in 0..batch.num_rows() {
-                records += 1;
-                let row_error = |reason| CommandError::usage(format!("row {records}: {reason}"));
-                on_record(builder.build(batch, row, caveats).map_err(row_error)?, bytes_read)?;
-            }
+            on_batch(batch, rows, bytes_read).map_err(|RowError { row, reason }| {
+                CommandError::usage(format!("row {}: {reason}", rows + row as u64 + 1))
+            })?;
+            rows += batch.num_rows() as u64;
             Ok(())
         });
-        result.map(|()| records).map_err(|failure| self.error(failure))
+        result.map(|()| rows).map_err(|failure| self.error(failure))
     }
 
     fn error(&self, failure: CommandError) -> CommandError {
         CommandError { message: format!("{}: {}", display_name(&self.path), failure.message), ..failure }
     }
+}
+
+/// Calls `on_record` with each row of a batch and its record. Counts `caveats` only for an export.
+fn convert(
+    builder: &mut RecordBuilder,
+    batch: &RecordBatch,
+    record_bytes_max: usize,
+    caveats: &mut Caveats,
+    mut on_record: impl FnMut(usize, &[u8]) -> Result<(), RowError>,
+) -> Result<(), RowError> {
+    if let Some(columns) = builder.independent_columns() {
+        let mut records = Records::new(columns, batch, record_bytes_max);
+        for row in 0..batch.num_rows() {
+            on_record(row, records.get(row).map_err(|reason| RowError { row, reason })?)?;
+        }
+        return Ok(());
+    }
+    for row in 0..batch.num_rows() {
+        on_record(row, builder.build(batch, row, caveats).map_err(|reason| RowError { row, reason })?)?;
+    }
+    Ok(())
 }

@@ -52,6 +52,11 @@ impl RecordBuilder {
         RecordBuilder { columns, record_bytes_max, export, source, record: String::new() }
     }
 
+    /// Returns the columns, unless the file is an export, whose cells depend on its system columns.
+    pub(super) fn independent_columns(&self) -> Option<&[Column]> {
+        self.export.is_none().then_some(&self.columns)
+    }
+
     pub(super) fn build<'a>(
         &'a mut self,
         batch: &'a RecordBatch,
@@ -367,8 +372,21 @@ impl RowWriter<'_> {
     }
 }
 
+/// Appends a comma and the entry of one cell, unless that is null. The file must not be an export.
+pub(super) fn write_entry(
+    column: &Column,
+    array: &ArrayRef,
+    row: usize,
+    bytes_max: usize,
+    caveats: &mut Caveats,
+    out: &mut String,
+) -> Result<(), String> {
+    let mut writer = RowWriter { out, caveats, bytes_max, is_export: false, source: None };
+    writer.entry(&column.label, |writer| writer.cell(column, array, row, Originals::default())).map(drop)
+}
+
 /// A row is checked while it is built, because a list can repeat one long string any number of times.
-fn ensure_size(bytes: usize, bytes_max: usize) -> Result<(), String> {
+pub(super) fn ensure_size(bytes: usize, bytes_max: usize) -> Result<(), String> {
     if bytes <= bytes_max {
         return Ok(());
     }

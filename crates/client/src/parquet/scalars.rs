@@ -182,7 +182,7 @@ impl Scalar {
     pub(super) fn write(self, value: Value<'_>, out: &mut String) -> Result<Option<Caveat>, &'static str> {
         match (self, value) {
             (Scalar::Bool, Value::Bool(value)) => push(out, format_args!("{value}")),
-            (Scalar::Signed, Value::Integer(value)) => push(out, format_args!("{value}")),
+            (Scalar::Signed, Value::Integer(value)) => out.push_str(itoa::Buffer::new().format(value)),
             (Scalar::Duration { digits, shown_digits }, Value::Integer(units)) => {
                 write_duration(units, digits, shown_digits, out)?;
             }
@@ -235,10 +235,12 @@ pub(super) fn as_text(bytes: &[u8]) -> Result<&str, &'static str> {
 }
 
 pub(super) fn write_string(text: &str, out: &mut String) {
-    if text.bytes().any(|byte| byte < b' ' || byte == b'"' || byte == b'\\') {
+    let is_special = |byte: u8| byte < b' ' || byte == b'"' || byte == b'\\';
+    // Unlike `any`, `fold` has no early exit, so the compiler can vectorize it.
+    if text.bytes().fold(false, |found, byte| found | is_special(byte)) {
         out.push_str(&serde_json::to_string(text).expect("a string can be serialized"));
     } else {
-        out.extend(["\"", text, "\""]);
+        in_quotes(out, |out| out.push_str(text));
     }
 }
 

@@ -1,9 +1,11 @@
-//! `loghold append DIR --resume`, run again and again while programs write to the directory.
+//! `loghold append DIR --resume`, run again and again while programs write to the directory, and `--follow`.
 
 use std::collections::BTreeSet;
 
 use host::sim::Random;
+use serde_json::json;
 
+use crate::follow::Follower;
 use crate::harness::{Proxy, TestServer, wait_until};
 
 const RUNS: usize = 200;
@@ -42,6 +44,25 @@ impl LogFile {
 }
 
 impl Directory<'_> {
+    fn new(server: &TestServer) -> Directory<'_> {
+        let seed = std::env::var("LOGHOLD_SEED").map_or(1, |seed| seed.parse().unwrap());
+        println!("LOGHOLD_SEED={seed}");
+        let random = Random::new(seed);
+        Directory { server, random, files: Vec::new(), rows: 0, names: 0, written: BTreeSet::new() }
+    }
+
+    /// Returns the rows of the table, and fails if one is cut or doubled, or was never written.
+    fn loaded(&self) -> BTreeSet<u64> {
+        let response = self.server.query("SELECT n, s.last FROM s").send();
+        let rows = if response.status == 200 { response.rows() } else { json!([]) };
+        let mut loaded = BTreeSet::new();
+        for row in rows.as_array().unwrap() {
+            assert!(row["last"] == END && loaded.insert(row["n"].as_u64().unwrap()), "cut or doubled: {row}");
+        }
+        assert!(loaded.is_subset(&self.written));
+        loaded
+    }
+
     fn change(&mut self) {
         let index = usize::try_from(self.random.below(self.files.len() as u64 + 1)).unwrap();
         let Some(file) = self.files.get(index) else { return self.appear() };
@@ -132,17 +153,8 @@ impl Directory<'_> {
 
 #[test]
 fn each_complete_row_of_a_changing_directory_is_loaded_once_or_its_file_is_refused() {
-    let seed = std::env::var("LOGHOLD_SEED").map_or(1, |seed| seed.parse().unwrap());
-    println!("LOGHOLD_SEED={seed}");
     let server = TestServer::start("");
-    let mut directory = Directory {
-        server: &server,
-        random: Random::new(seed),
-        files: Vec::new(),
-        rows: 0,
-        names: 0,
-        written: BTreeSet::new(),
-    };
+    let mut directory = Directory::new(&server);
     let mut required = BTreeSet::new();
     let mut refusals = Vec::new();
     for run in 1..=RUNS {
@@ -163,12 +175,38 @@ fn each_complete_row_of_a_changing_directory_is_loaded_once_or_its_file_is_refus
         refusals.extend((!refused.is_empty()).then(|| notes.clone()));
     }
 
-    let rows = server.rows("SELECT n, s.last FROM s");
-    let mut loaded = BTreeSet::new();
-    for row in rows.as_array().unwrap() {
-        assert!(row["last"] == END && loaded.insert(row["n"].as_u64().unwrap()), "cut or doubled: {row}");
-    }
-    assert_eq!(required.difference(&loaded).collect::<Vec<_>>(), [&0; 0], "lost");
-    assert!(loaded.is_subset(&directory.written) && required.len() > RUNS, "{}", required.len());
+    assert_eq!(required.difference(&directory.loaded()).collect::<Vec<_>>(), [&0; 0], "lost");
+    assert!(required.len() > RUNS, "{}", required.len());
     assert!(refusals.len() <= RUNS / 20, "these changes leave little doubt: {refusals:#?}");
+}
+
+#[test]
+fn each_complete_row_of_a_followed_directory_is_loaded_once_or_its_file_is_refused() {
+    let server = TestServer::start("");
+    let mut directory = Directory::new(&server);
+    directory.appear();
+    let mut follower = Follower::start(&server, "s d");
+    for run in 1..=RUNS {
+        for _ in 0..=directory.random.below(5) {
+            directory.change();
+        }
+        if run < RUNS && directory.random.below(4) == 0 {
+            drop(follower);
+            directory.run_and_kill();
+            follower = Follower::start(&server, "s d");
+            continue;
+        }
+        wait_until("all complete rows arrive", || {
+            let loaded = directory.loaded();
+            let notes = follower.notes();
+            directory.files.iter().all(|file| {
+                file.complete_rows.iter().all(|n| loaded.contains(n))
+                    || notes.contains(&format!("{}: ", file.path))
+            })
+        });
+    }
+
+    assert!(directory.loaded().len() > RUNS);
+    let notes = follower.notes();
+    assert!(notes.matches("error: ").count() <= RUNS / 20, "these changes leave little doubt: {notes}");
 }

@@ -174,7 +174,7 @@ fn a_dry_run_prints_the_plan_and_changes_nothing() {
 fn strict_sends_nothing_if_a_value_would_not_fit() {
     let server = TestServer::start("");
     load(&server, "n,w\n1,a\n");
-    server.write("d/a.csv", "n,added\n2,b\n");
+    server.write("d/a.csv", "n,w,added\n2,b,c\n");
     server.write("d/b.jsonl", "{\"n\":3}\n{\"n\":\"many\"}\n");
     assert_contains(
         server.fail(2, "append s d --strict"),

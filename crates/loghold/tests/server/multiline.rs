@@ -98,7 +98,8 @@ fn the_last_event_waits_only_for_seconds_and_a_rotation_does_not_lose_it_silentl
     assert_contains(resume("app.log"), "the last event waits");
     server.rename("app.log", "app.log.1");
     server.write("app.log", "INFO d\nINFO e\n");
-    assert_contains(resume("app.log"), "warning: app.log was replaced before its last record was appended");
+    let notes = server.fail(4, "append s app.log --multiline --resume");
+    assert_contains(notes, "app.log was replaced or removed before its last record was appended");
     pause("app.log.1");
     pause("app.log");
     resume("app.log.1 app.log");

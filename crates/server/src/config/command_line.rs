@@ -35,10 +35,9 @@ pub(crate) fn read() -> CommandResult<ServerConfig> {
     let settings = Settings::resolve(&global, |name| std::env::var_os(name)).with_headers()?;
     let served_plan = resolve_plan(&mut arguments)?;
     settings.hold_options().map_err(|failure| match settings.data_dirs() {
-        [] => failure.hint(
-            "run `loghold serve DIR` to ingest records into streams; to serve only buckets or a log, give \
-             --data-dir DIR, or set LOGHOLD_DATA_DIR",
-        ),
+        [] if arguments.bucket.is_empty() && arguments.log.is_none() => {
+            failure.hint("name a directory for the streams, as in `loghold serve ./data`")
+        }
         _ => failure,
     })?;
 

@@ -37,14 +37,26 @@ pub struct DeclaredColumn {
     pub takes_fractions: bool,
 }
 
+/// The response to a lookup.
+#[derive(Debug)]
+pub struct FoundColumns {
+    /// The columns of the request.
+    pub columns: Vec<DeclaredColumn>,
+    /// The table's schema with only those.
+    pub excerpt: Shape,
+    /// The paths of all [columns that a complete file would have](Shape::input_columns).
+    pub input_columns: Vec<String>,
+}
+
 impl LookUpColumns {
     /// Returns the response of a table with this shape, whose stream has the `requested` pins.
-    pub fn in_table(mut self, shape: &Shape, requested: &[Pin]) -> (Vec<DeclaredColumn>, Shape) {
+    pub fn in_table(mut self, shape: &Shape, requested: &[Pin]) -> FoundColumns {
         if let Some(earlier) = &self.header_after {
             shape.match_header(&[requested, earlier].concat(), &mut self.pins);
         }
         let excerpt = shape.excerpt(requested, &self.pins);
-        (DeclaredColumn::all(shape, requested, self.pins), excerpt)
+        let columns = DeclaredColumn::all(shape, requested, self.pins);
+        FoundColumns { columns, excerpt, input_columns: shape.input_columns(requested) }
     }
 }
 
@@ -64,22 +76,19 @@ impl DeclaredColumn {
 }
 
 impl NamedStream {
-    pub(crate) fn look_up_columns(
-        &self,
-        lookup: LookUpColumns,
-    ) -> Result<(Vec<DeclaredColumn>, Shape), Error> {
+    pub(crate) fn look_up_columns(&self, lookup: LookUpColumns) -> Result<FoundColumns, Error> {
         let requested = self.state.metadata().pins();
         if lookup.may_be_stale
             && let Some(outlook) = self.output.outlook()
             && let Some(shape) = outlook.dataset.shape()
         {
-            let (columns, excerpt) = lookup.clone().in_table(shape, &requested);
+            let found = lookup.clone().in_table(shape, &requested);
             let is_settled = |(column, pin): (&DeclaredColumn, &Pin)| {
                 let exists = matches!(column.state, Declared::Inferred(_) | Declared::Pinned(_));
                 exists && column.pin == *pin
             };
-            if columns.iter().zip(&lookup.pins).all(is_settled) {
-                return Ok((columns, excerpt));
+            if found.columns.iter().zip(&lookup.pins).all(is_settled) {
+                return Ok(found);
             }
         }
         let table = self.table_with_records()?;

@@ -1,9 +1,9 @@
 //! The changes that look up, declare and widen columns.
 
-use sealer::{Pin, Shape};
+use sealer::Pin;
 
 use crate::error::{Completion, Error};
-use crate::stream::declaring::{DeclaredColumn, LookUpColumns};
+use crate::stream::declaring::{DeclaredColumn, FoundColumns, LookUpColumns};
 use crate::write::{Change, Preconditions, WritePermit};
 
 /// Pins the columns that do not exist yet, and creates the stream if necessary. Existing columns and a person's pins stay,
@@ -52,7 +52,7 @@ impl Change for DeclareSchema {
 }
 
 impl Change for LookUpColumns {
-    type Response = (Vec<DeclaredColumn>, Shape);
+    type Response = FoundColumns;
 
     fn begin(
         self,

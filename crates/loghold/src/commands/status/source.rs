@@ -6,7 +6,7 @@ use api::chunk_operations::bundle::{Bundle, BundleOperation};
 use api::chunk_operations::context::Context;
 use api::chunk_operations::inspect::{StatusOperation, StatusSnapshot};
 use cli::args::stream::WatchedArguments;
-use cli::process::exit::{Cause, CommandError, CommandResult};
+use cli::process::exit::{Cause, CommandError, CommandResult, Exit};
 use cli::process::runtime::current_thread_runtime;
 use client::client::ApiClient;
 use data_manager::Hold;
@@ -91,7 +91,7 @@ impl StatusSource {
             }
             CommandResult::Ok(seen)
         });
-        result.map_err(|failure| with_connect_hint(failure, client, *is_named))
+        result.map_err(|failure| with_usage_exit(failure, client, *is_named))
     }
 
     /// Fetches the diagnostic bundle for a bug report.
@@ -101,18 +101,16 @@ impl StatusSource {
         };
         current_thread_runtime()?
             .block_on(get(client, "bundle", &[]))
-            .map_err(|failure| with_connect_hint(failure, client, *is_named))
+            .map_err(|failure| with_usage_exit(failure, client, *is_named))
     }
 }
 
-fn with_connect_hint(failure: CommandError, client: &ApiClient, is_explicit: bool) -> CommandError {
+/// A command that names no server, and finds none at the default address, lacks an argument.
+fn with_usage_exit(failure: CommandError, client: &ApiClient, is_explicit: bool) -> CommandError {
     if is_explicit || client.has_connected() {
         return failure;
     }
-    CommandError::usage(format!("no data directory is given, and {}", failure.message)).hint(
-        "start `loghold serve DIR`, give a server address with --server, or give a data directory with \
-         --data-dir",
-    )
+    CommandError { exit: Exit::Usage, ..failure }
 }
 
 async fn get<T: DeserializeOwned>(

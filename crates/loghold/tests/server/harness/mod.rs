@@ -88,6 +88,11 @@ impl TestServer {
         self.restart_with(options, None);
     }
 
+    /// Like `restart`, at the HTTP address that a running client knows.
+    pub(crate) fn restart_at(&mut self, address: &str) {
+        self.restart(&format!("--http {address}"));
+    }
+
     /// Like `restart`, but queries use the reader and the aggregates of `DataFusion`.
     pub(crate) fn restart_as_oracle(&mut self, options: &str) {
         self.restart_with(options, Some((query_wire::ORACLE_VARIABLE, "1")));
@@ -96,7 +101,12 @@ impl TestServer {
     fn restart_with(&mut self, options: &str, variable: Option<(&str, &str)>) {
         self.kill();
         let log = File::options().create(true).append(true).open(self.path("serve.log")).unwrap();
-        let mut command = self.program(&format!("serve data -o json {FREE_PORTS} {options}"));
+        let ports = if options.contains("--http ") {
+            FREE_PORTS.replace("--http 0", "")
+        } else {
+            FREE_PORTS.to_owned()
+        };
+        let mut command = self.program(&format!("serve data -o json {ports} {options}"));
         command.envs(variable);
         // Engines have a low CPU priority, so on a busy machine a short query can exceed the default timeout.
         if !options.contains("query-time") {

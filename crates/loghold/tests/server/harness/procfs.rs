@@ -51,3 +51,9 @@ fn status(pid: Pid, field: &str) -> Option<String> {
 fn path(relative: &str) -> PathBuf {
     host::process_calls().proc_path(relative).expect("the test begins with `needs_linux!`")
 }
+
+/// Returns how many bytes a process has read from files, pipes and sockets.
+pub(crate) fn bytes_read(pid: Pid) -> u64 {
+    let counters = fs::read_to_string(path(&format!("{pid}/io"))).unwrap();
+    counters.lines().find_map(|line| line.strip_prefix("rchar: ")?.parse().ok()).unwrap()
+}

@@ -1,10 +1,15 @@
 //! `POST /v1/streams/{stream}/columns`: looks up, declares and widens columns. The scope `append` suffices, because a
 //! producer also chooses and widens these types with its values.
 
-use api::reports::columns::{ColumnType, Columns, ColumnsMode, ColumnsRequest, DECLARED_COLUMNS_MAX};
-use sealer::{Declared, Pin, Shape};
-use streams::{DeclareColumns, DeclaredColumn, LookUpColumns, Streams, Target, WidenColumn};
+use std::collections::HashSet;
 
+use api::reports::columns::{
+    ColumnType, Columns, ColumnsMode, ColumnsRequest, Comparison, DECLARED_COLUMNS_MAX,
+};
+use sealer::{Declared, Pin, Shape};
+use streams::{DeclareColumns, DeclaredColumn, FoundColumns, LookUpColumns, Streams, Target, WidenColumn};
+
+use crate::auth::permissions::Scope;
 use crate::http::response::{Json, Problem};
 use crate::http::routing::body;
 use crate::http::routing::context::RequestContext;
@@ -13,6 +18,7 @@ use crate::http::routing::parameters::NoParams;
 const BODY_BYTES_MAX: usize = 1 << 20;
 
 pub(crate) async fn declare(call: RequestContext, _: NoParams) -> Result<Json<Columns>, Problem> {
+    let may_read = call.ensure_scope(Scope::Read).is_ok();
     let RequestContext { api, headers, body, stream, .. } = call;
     let (body, _reservation) = body::read(&api.body_pool, &headers, body, BODY_BYTES_MAX).await?;
     let request: ColumnsRequest = serde_json::from_slice(&body).map_err(|error| {
@@ -25,7 +31,11 @@ pub(crate) async fn declare(call: RequestContext, _: NoParams) -> Result<Json<Co
         )));
     }
     let table = TableColumns { streams: api.streams(), name: &stream.unwrap_or_default() };
-    table.respond(request).await.map(Json).map_err(Problem::into_retryable)
+    let mut response = table.respond(request).await.map_err(Problem::into_retryable)?;
+    if let Some(comparison) = response.comparison.as_mut().filter(|_| !may_read) {
+        comparison.other_paths.clear();
+    }
+    Ok(Json(response))
 }
 
 /// The columns of one stream, which may not exist yet.
@@ -41,8 +51,12 @@ impl TableColumns<'_> {
         let pins = lookups(columns.iter().map(|column| &column.path))?;
         let mut lookup = LookUpColumns { pins, header_after: None, may_be_stale: false };
         match mode {
-            ColumnsMode::Pin => return Ok(Columns { columns: self.pin(columns).await?, schema: None }),
-            ColumnsMode::Guess => return Ok(Columns { columns: self.guess(&columns).await?, schema: None }),
+            ColumnsMode::Pin => {
+                return Ok(Columns { columns: self.pin(columns).await?, ..Columns::default() });
+            }
+            ColumnsMode::Guess => {
+                return Ok(Columns { columns: self.guess(&columns).await?, ..Columns::default() });
+            }
             ColumnsMode::Match => lookup.header_after = Some(lookups(&earlier)?),
             ColumnsMode::Schema => {}
             ColumnsMode::Widen => {
@@ -51,17 +65,21 @@ impl TableColumns<'_> {
                 }
             }
         }
-        let (columns, excerpt) = self.look_up(lookup).await?;
-        let schema = (mode == ColumnsMode::Schema)
-            .then(|| serde_json::to_value(excerpt).expect("a schema becomes JSON"));
-        Ok(Columns { columns, schema })
+        let found = self.look_up(lookup).await?;
+        let columns = reports(found.columns);
+        if mode != ColumnsMode::Schema {
+            return Ok(Columns { columns, ..Columns::default() });
+        }
+        let schema = serde_json::to_value(found.excerpt).expect("a schema becomes JSON");
+        let comparison = compare(&columns, found.input_columns);
+        Ok(Columns { columns, schema: Some(schema), comparison: Some(comparison) })
     }
 
     /// Looks up the header of one request with CSV.
     pub(crate) async fn match_header(self, paths: &[String]) -> Result<Vec<ColumnType>, Problem> {
         let lookup =
             LookUpColumns { pins: lookups(paths)?, header_after: Some(Vec::new()), may_be_stale: true };
-        Ok(self.look_up(lookup).await?.0)
+        Ok(reports(self.look_up(lookup).await?.columns))
     }
 
     pub(crate) async fn guess(self, columns: &[ColumnType]) -> Result<Vec<ColumnType>, Problem> {
@@ -82,7 +100,7 @@ impl TableColumns<'_> {
         let lookup = LookUpColumns { pins: pins_of(&looked_up)?, header_after: None, may_be_stale: false };
         let mut responses = self.declare(pins_of(&declared)?).await?;
         if !looked_up.is_empty() {
-            responses.extend(self.look_up(lookup).await?.0);
+            responses.extend(reports(self.look_up(lookup).await?.columns));
         }
         for (column, response) in declared.into_iter().chain(looked_up).zip(responses) {
             *column = ColumnType { path: std::mem::take(&mut column.path), ..response };
@@ -105,13 +123,24 @@ impl TableColumns<'_> {
         Ok(declared.into_iter().map(after_change).collect())
     }
 
-    async fn look_up(self, lookup: LookUpColumns) -> Result<(Vec<ColumnType>, Shape), Problem> {
-        let (columns, excerpt) = match self.streams.change(Target::Name(self.name), lookup.clone()).await {
-            Err(streams::Error::NoStream(_)) => lookup.in_table(&Shape::empty(), &[]),
-            response => response?,
-        };
-        Ok((columns.into_iter().map(report).collect(), excerpt))
+    async fn look_up(self, lookup: LookUpColumns) -> Result<FoundColumns, Problem> {
+        match self.streams.change(Target::Name(self.name), lookup.clone()).await {
+            Err(streams::Error::NoStream(_)) => Ok(lookup.in_table(&Shape::empty(), &[])),
+            response => Ok(response?),
+        }
     }
+}
+
+fn compare(requested: &[ColumnType], table: Vec<String>) -> Comparison {
+    let requested: HashSet<&String> = requested.iter().map(|column| &column.path).collect();
+    let (shared, mut other_paths): (Vec<_>, Vec<_>) =
+        table.into_iter().partition(|path| requested.contains(path));
+    other_paths.retain(|path| path != "_text");
+    Comparison { shared, others: other_paths.len(), other_paths }
+}
+
+fn reports(columns: Vec<DeclaredColumn>) -> Vec<ColumnType> {
+    columns.into_iter().map(report).collect()
 }
 
 fn lookups<'a>(paths: impl IntoIterator<Item = &'a String>) -> Result<Vec<Pin>, Problem> {
