@@ -123,7 +123,7 @@ async fn run_query(
     link: &ServerLink,
 ) -> datafusion::error::Result<()> {
     let (mut parameters, format) = match &query.protocol {
-        Protocol::Http { parameters, format } => (Parameters::Json(parameters.as_deref()), *format),
+        Protocol::Http { parameters, format, .. } => (Parameters::Json(parameters.as_deref()), *format),
         Protocol::Postgres(request) => {
             return Box::pin(postgres::run_query(session, query, request, link)).await;
         }

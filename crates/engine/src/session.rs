@@ -153,6 +153,10 @@ impl Session {
         }
         let context = self.context_with(shared, config, runtime);
         context.state_ref().write().mark_start_execution();
+        if let Protocol::Http { now_micros: Some(micros), .. } = protocol {
+            let now = DateTime::from_timestamp_micros(*micros);
+            context.state_ref().write().execution_props_mut().query_execution_start_time = now;
+        }
         Ok(context)
     }
 

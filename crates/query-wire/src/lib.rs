@@ -129,12 +129,19 @@ pub enum Protocol {
         parameters: Option<Box<RawValue>>,
         /// The format of the result.
         format: Format,
+        /// The value of `now()` in microseconds since the Unix epoch, if that is not the present.
+        now_micros: Option<i64>,
     },
     /// The `PostgreSQL` port.
     Postgres(Box<PostgresRequest>),
 }
 
 impl Query {
+    /// Returns a query in the dialect of HTTP, without parameters.
+    pub fn plain(sql: String, format: Format) -> Query {
+        Query { sql, protocol: Protocol::Http { parameters: None, format, now_micros: None } }
+    }
+
     /// Returns roughly how much memory it takes.
     pub fn size_bytes(&self) -> usize {
         let rest = match &self.protocol {
@@ -188,9 +195,9 @@ pub enum EngineRequest {
     Table(Option<String>, String),
     /// The SQL of a view by its namespace and name, or `null` if the client sees no such view.
     View(Option<String>, String),
-    /// Requests the [`DataFile`]s of a table, oldest first. Holds the table's handle from its `TableSnapshot`, and the
-    /// field ids of the columns whose min/max bounds are wanted.
-    Files(usize, Vec<u32>),
+    /// Requests the [`DataFile`]s of a table, oldest first. Holds the table's handle from its `TableSnapshot`, the field
+    /// ids of the columns whose min/max bounds are wanted, and the names of the top-level columns that the scan reads.
+    Files(usize, Vec<u32>, Vec<String>),
     /// Byte ranges of a file that [`EngineRequest::Files`] has listed. The response has one after the other.
     Read(String, Vec<Range<u64>>),
     /// The payload of an earlier [`FromEngine::Aggregates`]. The response is empty if it is not cached.
@@ -225,6 +232,8 @@ pub struct TableSnapshot {
     pub schema: Value,
     /// Whether the query may use the cache of partial aggregates.
     pub uses_cache: bool,
+    /// A SQL condition, if the query sees only the rows that meet it.
+    pub condition: Option<String>,
 }
 
 /// A Parquet file of a table.

@@ -17,7 +17,7 @@ use cli::process::stop_signal::Cancellation;
 use cli::terminal::notes::Notes;
 use host::locked;
 use http_server::Server;
-use query_wire::{Format, Protocol, Query};
+use query_wire::{Format, Query};
 use streams::{Catalog, Streams, ensure_stream_name};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -194,13 +194,11 @@ impl ServerState {
     }
 
     fn start_alert_query(&self, sql: &str) -> RunningQuery {
-        let tables =
+        let mut tables =
             QueryTables::new(&self.streams, &self.catalog, self.current().s3.files(), Permissions::all());
+        tables.tracks_columns = true;
         let read = Arc::clone(&tables.read);
-        let query = Query {
-            sql: sql.to_owned(),
-            protocol: Protocol::Http { parameters: None, format: Format::Cells },
-        };
+        let query = Query::plain(sql.to_owned(), Format::Cells);
         let pieces = self.queries.start(query, tables, self.shutdown_signal());
         RunningQuery { pieces, tables: read, streams: self.streams.clone() }
     }

@@ -108,7 +108,8 @@ impl ServerTable {
         let paths =
             columns.map(|name| vec![name.clone()]).chain(filtered.iter().map(|leaf| leaf.path.clone()));
         let ids = paths.filter_map(|path| self.bounded.get(&path).copied()).collect();
-        self.link.request_json(EngineRequest::Files(self.handle, ids)).await.map_err(external_error)
+        let names = schema.fields().iter().map(|field| field.name().clone()).collect();
+        self.link.request_json(EngineRequest::Files(self.handle, ids, names)).await.map_err(external_error)
     }
 
     fn source(

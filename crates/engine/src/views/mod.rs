@@ -40,6 +40,9 @@ const DEPTH_MAX: usize = 8;
 /// The most operators in the plans of one query's views.
 const OPERATORS_MAX: usize = 5000;
 
+/// The name of a table within the view that filters it.
+const FILTERED_TABLE: &str = "filtered";
+
 /// Returns the columns of a view, for the catalog.
 pub(crate) fn describe<'v>(
     view: View<'v>,
@@ -146,10 +149,46 @@ impl Finder {
         }
         let request = EngineRequest::Table(namespace.map(str::to_owned), name.to_owned());
         match self.link.request_json::<TableSnapshot>(request).await {
-            Ok(table) => Ok(Ok(Arc::new(ServerTable::new(&self.link, &table, semantics)?))),
+            Ok(snapshot) => {
+                let table = Arc::new(ServerTable::new(&self.link, &snapshot, semantics)?);
+                match &snapshot.condition {
+                    Some(condition) => self.filtered(name, table, condition).await.map(Ok),
+                    None => Ok(Ok(table)),
+                }
+            }
             Err(missing @ QueryError { cause: QueryErrorKind::NoTable, .. }) => Ok(Err(missing)),
             Err(error) => Err(external_error(error)),
         }
+    }
+
+    /// Returns a view with the rows of a table that meet a condition.
+    fn filtered<'f>(
+        &'f self,
+        name: &'f str,
+        table: Arc<dyn TableProvider>,
+        condition: &'f str,
+    ) -> BoxFuture<'f, Result<Arc<dyn TableProvider>>> {
+        Box::pin(async move {
+            let sql = format!("SELECT * FROM {FILTERED_TABLE} WHERE {condition}");
+            let in_filter = |error: DataFusionError| {
+                let error = from_datafusion(&error, &sql, &[]);
+                external_error(QueryError {
+                    what: format!("in the filter of {name}: {}", error.what),
+                    place: None,
+                    ..error
+                })
+            };
+            let mut statement = dialect::parse(&sql).map_err(in_filter)?;
+            let relations = dialect::resolve_relations(&mut statement, None).map_err(in_filter)?;
+            let [relation] = relations.as_slice() else {
+                return Err(in_filter(invalid_query("a condition cannot read a table")));
+            };
+
+            let context = self.session.view_context(self.query_start);
+            context.register_table(TableReference::bare(relation.qualified_name.as_str()), table)?;
+            let plan = self.plan(&context, &sql).await.map_err(in_filter)?;
+            Ok(Arc::new(Subplan::new(name, plan)) as Arc<dyn TableProvider>)
+        })
     }
 
     /// Plans a view for a query with these semantics. The future is boxed, because views contain views.

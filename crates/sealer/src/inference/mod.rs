@@ -36,6 +36,7 @@ mod pin_validation;
 mod pinning;
 mod pins;
 mod promotions;
+mod readers;
 mod rebuild;
 mod record_limits;
 mod report;

@@ -1,8 +1,11 @@
 //! `POST /v1/query`: runs SQL, and streams the result from the query engine.
 
+use std::collections::BTreeMap;
+
 use api::reports::query::{ABORT_MARKER, FORMATS, media_type};
 use axum::body::Body;
 use bytes::Bytes;
+use chrono::{DateTime, Datelike, Utc};
 use futures_util::{StreamExt, stream};
 use hyper::Response;
 use hyper::header::HeaderMap;
@@ -18,9 +21,12 @@ use crate::http::routing::headers::accepted_media_types;
 use crate::http::routing::intake::read_decompressed;
 use crate::http::routing::parameters::BoolParam;
 use crate::limits::reserved_bytes::{reserve_for, with_reservation};
-use crate::query::{QueryTables, ResultPiece};
+use crate::query::{QueryTables, ResultPiece, RowFilters};
 
 const BODY_BYTES_MAX: usize = 1 << 20;
+
+const FILTERS_MAX: usize = 64;
+const FILTER_BYTES_MAX: usize = 4096;
 
 /// How much of a result is buffered before the response starts, so that most failures can still set the HTTP status.
 const BUFFERED_BYTES: usize = 512 << 10;
@@ -32,6 +38,9 @@ struct QueryBody {
     sql: String,
     #[serde(alias = "params")]
     parameters: Option<Box<RawValue>>,
+    as_of: Option<String>,
+    #[serde(default)]
+    filters: BTreeMap<String, String>,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -56,7 +65,8 @@ pub(super) async fn run_query(
     }
 
     // The request body is dropped after parsing, so its memory reservation also covers the parsed query.
-    let query = parse_query(&body, format)?;
+    let (query, filters) = parse_query(&body, format)?;
+    tables.filters = filters;
     drop(body);
     let mut frames = server.queries.start(query, tables, server.shutdown_signal());
     let content_type = if matches!(format, Format::Csv | Format::Sheet) {
@@ -125,20 +135,37 @@ fn negotiate_format(headers: &HeaderMap) -> Result<Format, Problem> {
 
 /// Parses a body of plain SQL or JSON. No SQL starts with a brace, so the first character decides. `Content-Type` is
 /// ignored, because `curl -d` labels both as a form.
-fn parse_query(body: &[u8], format: Format) -> Result<Query, Problem> {
+fn parse_query(body: &[u8], format: Format) -> Result<(Query, RowFilters), Problem> {
     let body = str::from_utf8(body)
         .map_err(|_| Problem::invalid("the query is not UTF-8"))?
         .trim_start_matches('\u{feff}');
     if !body.trim_start().starts_with('{') {
-        return Ok(Query { sql: body.to_owned(), protocol: Protocol::Http { parameters: None, format } });
+        return Ok((Query::plain(body.to_owned(), format), RowFilters::default()));
     }
     let invalid_body = |error: serde_json::Error| {
         Problem::invalid(format!("the body is not a valid query: {error}"))
             .hint(r#"send SQL, or {"sql": "… $1 …", "parameters": [7]}"#)
     };
-    let QueryBody { sql, parameters } = serde_json::from_str(body).map_err(invalid_body)?;
+    let QueryBody { sql, parameters, as_of, filters } = serde_json::from_str(body).map_err(invalid_body)?;
     if parameters.as_ref().is_some_and(|json| !json.get().starts_with(['[', '{'])) {
         return Err(invalid_body(serde::de::Error::custom("the parameters must be an array or an object")));
     }
-    Ok(Query { sql, protocol: Protocol::Http { parameters, format } })
+    if filters.len() > FILTERS_MAX || filters.values().any(|condition| condition.len() > FILTER_BYTES_MAX) {
+        return Err(Problem::invalid(format!(
+            "a query can have {FILTERS_MAX} filters of {FILTER_BYTES_MAX} bytes"
+        )));
+    }
+
+    let as_of = as_of.as_deref().map(parse_as_of).transpose()?;
+    let protocol =
+        Protocol::Http { parameters, format, now_micros: as_of.map(|time| time.timestamp_micros()) };
+    Ok((Query { sql, protocol }, RowFilters::new(as_of, filters)))
+}
+
+/// The engine's clock counts nanoseconds, which end in the year 2262.
+fn parse_as_of(text: &str) -> Result<DateTime<Utc>, Problem> {
+    let time = DateTime::parse_from_rfc3339(text).ok().map(|time| time.to_utc());
+    time.filter(|time| (1970..2262).contains(&time.year())).ok_or_else(|| {
+        Problem::invalid("as_of must be a time since 1970 in RFC 3339, such as 2026-03-01T09:30:00Z")
+    })
 }

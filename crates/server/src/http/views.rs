@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api::reports::views::{ViewReport, ViewsReport};
-use query_wire::{Format, Protocol, Query};
+use query_wire::{Format, Query};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use streams::{DefinitionMap, EditDefinitions, Target, ensure_stream_name, table_of};
@@ -64,8 +64,7 @@ pub(super) async fn create(
         QueryTables::new(&server.streams, &server.catalog, reloadable.s3.files(), sender.permissions);
     tables.draft = Some((name.clone(), sql.clone()));
     let read = Arc::clone(&tables.read);
-    let protocol = Protocol::Http { parameters: None, format: Format::Cells };
-    let query = Query { sql: format!("DESCRIBE SELECT * FROM \"{name}\""), protocol };
+    let query = Query::plain(format!("DESCRIBE SELECT * FROM \"{name}\""), Format::Cells);
     let mut pieces = server.queries.start(query, tables, server.shutdown_signal());
     while pieces.recv().await.ok_or(streams::Error::Interrupted)??.is_some() {}
 

@@ -6,6 +6,7 @@
 //! query can be restarted without its client noticing.
 
 mod affinity;
+mod columns_read;
 mod delivery;
 pub(crate) mod described_tables;
 mod engine_health;
@@ -14,6 +15,7 @@ mod engine_usage;
 mod idle_engines;
 mod queue;
 mod reads;
+mod row_filters;
 mod scan_totals;
 mod short_lane;
 mod spill_quota;
@@ -37,12 +39,14 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::config::{QueryLimits, SHORT_QUERY_BYTES};
 use crate::limits::reserved_bytes::with_reservation;
 use crate::query::affinity::CpuAffinity;
+pub(crate) use crate::query::columns_read::ColumnsRead;
 use crate::query::engine_health::EngineHealth;
 pub(crate) use crate::query::engine_process::ResultPiece;
 use crate::query::engine_process::{EngineProcess, ResultSink};
 use crate::query::idle_engines::IdleEngines;
 use crate::query::queue::QueryQueue;
 use crate::query::reads::{FileReads, RESERVED_READS};
+pub(crate) use crate::query::row_filters::RowFilters;
 use crate::query::scan_totals::ScanTotals;
 use crate::query::short_lane::{SLICE_MIN, ShortLane, Turn, Usage};
 pub(crate) use crate::query::tables::{QueryTables, TablesRead};

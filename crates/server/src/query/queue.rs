@@ -168,8 +168,7 @@ mod tests {
     }
 
     fn query(bytes: usize) -> Query {
-        let protocol = query_wire::Protocol::Http { parameters: None, format: Format::Lines };
-        Query { sql: " ".repeat(bytes), protocol }
+        Query::plain(" ".repeat(bytes), Format::Lines)
     }
 
     #[tokio::test(start_paused = true)]

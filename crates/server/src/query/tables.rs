@@ -19,8 +19,10 @@ use streams::{Catalog, OpenTable, Streams, table_of};
 
 use crate::aggregate_cache::{CacheKey, Evictions};
 use crate::auth::permissions::{Permissions, Scope};
+use crate::query::columns_read::ColumnsRead;
 use crate::query::described_tables::Descriptions;
 use crate::query::reads::{FileReads, Reply};
+use crate::query::row_filters::RowFilters;
 use crate::query::spill_quota::SpillQuota;
 use crate::s3::TableFiles;
 use crate::views;
@@ -47,6 +49,9 @@ pub(crate) struct QueryTables {
     pub(crate) draft: Option<(String, String)>,
     /// What the catalog has told the client, if that is one of the `PostgreSQL` port.
     pub(crate) descriptions: Option<Arc<Descriptions>>,
+    pub(crate) filters: RowFilters,
+    /// Whether [`TablesRead::columns`] is filled.
+    pub(crate) tracks_columns: bool,
 }
 
 /// What a query has read, which decides who else may see its result.
@@ -55,6 +60,7 @@ pub(crate) struct TablesRead {
     tables: BTreeSet<TableKey>,
     /// Whether it has the names or the schemas of all tables.
     has_catalog: bool,
+    pub(crate) columns: ColumnsRead,
 }
 
 impl TablesRead {
@@ -107,6 +113,8 @@ impl QueryTables {
             read: Arc::default(),
             draft: None,
             descriptions: None,
+            filters: RowFilters::default(),
+            tracks_columns: false,
         }
     }
 
@@ -135,7 +143,7 @@ impl QueryTables {
             EngineRequest::Schema(namespace, name) => json(&self.schema(&namespace, &name).await),
             EngineRequest::Table(namespace, name) => json(&self.table(namespace, &name).await?),
             EngineRequest::View(namespace, name) => json(&self.view(namespace.as_deref(), &name)?),
-            EngineRequest::Files(table, columns) => json(&self.files(table, columns).await?),
+            EngineRequest::Files(table, bounded, read) => json(&self.files(table, bounded, read).await?),
             EngineRequest::Read(name, ranges) => return self.read(&name, &ranges, reads).await,
             EngineRequest::Aggregates(key) => self.cached_aggregates(&key).unwrap_or_default(),
             EngineRequest::SpillSpace(used) => spill.grant(used).await.map(|()| Bytes::new())?,
@@ -296,9 +304,8 @@ impl QueryTables {
             let entry = open.iter().enumerate().find(|(_, (open_key, _))| *open_key == key);
             (open.len(), entry.map(|(index, (_, table))| (index, Arc::clone(table))))
         };
-        let uses_cache = self.cache_evictions.is_some();
         if let Some((number, table)) = existing {
-            return Ok(TableSnapshot { number, schema: table.schema(), uses_cache });
+            return Ok(self.snapshot_of(&key, &table, number));
         }
 
         if count >= TABLES_MAX {
@@ -310,10 +317,30 @@ impl QueryTables {
 
         let table = self.open(&key).await?.ok_or_else(not_found)?;
         locked(&self.read).tables.insert(key.clone());
-        let schema = table.schema();
-        let mut open = locked(&self.open);
-        open.push((key, Arc::new(table)));
-        Ok(TableSnapshot { number: open.len() - 1, schema, uses_cache })
+        if let Some(shape) = table.shape().filter(|_| self.tracks_columns && self.is_local(&key)) {
+            locked(&self.read).columns.add_table(&key.1, shape);
+        }
+        let table = Arc::new(table);
+        let number = {
+            let mut open = locked(&self.open);
+            open.push((key.clone(), Arc::clone(&table)));
+            open.len() - 1
+        };
+        Ok(self.snapshot_of(&key, &table, number))
+    }
+
+    fn snapshot_of(&self, key: &TableKey, table: &OpenTable, number: usize) -> TableSnapshot {
+        let condition = self.is_local(key).then(|| self.filters.condition_for(&key.1)).flatten();
+        TableSnapshot {
+            number,
+            schema: table.schema(),
+            uses_cache: self.cache_evictions.is_some(),
+            condition,
+        }
+    }
+
+    fn is_local(&self, (namespace, _): &TableKey) -> bool {
+        self.local_namespace() == Some(namespace)
     }
 
     async fn open(&self, key: &TableKey) -> Result<Option<OpenTable>, QueryError> {
@@ -329,14 +356,23 @@ impl QueryTables {
         catalog.open_table(namespace, name).await.map_err(|error| to_query_error(&error))
     }
 
-    async fn files(&self, number: usize, columns: Vec<u32>) -> Result<Vec<DataFile>, QueryError> {
+    /// The files get bounds for the field ids in `columns`. `names` has all columns that the scan reads.
+    async fn files(
+        &self,
+        number: usize,
+        columns: Vec<u32>,
+        names: Vec<String>,
+    ) -> Result<Vec<DataFile>, QueryError> {
         let unknown = || {
             QueryError::new(
                 QueryErrorKind::Engine,
                 "the query engine requested a table that it has not opened",
             )
         };
-        let table = locked(&self.open).get(number).map(|(_, table)| Arc::clone(table)).ok_or_else(unknown)?;
+        let (key, table) = locked(&self.open).get(number).cloned().ok_or_else(unknown)?;
+        if self.tracks_columns && self.is_local(&key) {
+            locked(&self.read).columns.add_columns(&key.1, names);
+        }
         let list = move || {
             table.files(&columns).into_iter().map(|file| describe_file(&table.location, &file)).unzip()
         };

@@ -98,6 +98,11 @@ impl OpenTable {
         self.schema.clone()
     }
 
+    /// Returns the inferred schema, if the table has one.
+    pub fn shape(&self) -> Option<&sealer::Shape> {
+        self.dataset.shape()
+    }
+
     /// Returns the table's data files, with value ranges for the field ids in `columns`. May block while manifests are
     /// built.
     pub fn files(&self, columns: &[u32]) -> Vec<TableFile> {
