@@ -3,6 +3,7 @@
 //! All progress is in the stream, so a kill loses nothing. The files are polled, which also works on network file systems.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use host::{Clock, locked};
 use tokio::runtime::{Handle, Runtime};
 
 use crate::client::ApiClient;
-use crate::load::{FileCache, Listing, Load, LoadOptions};
+use crate::load::{FileCache, Listing, Load, LoadOptions, OpenFiles};
 use crate::sender::{AppendReport, report_misfits, send};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(750);
@@ -32,6 +33,12 @@ const REFUSAL_DELAY: Duration = Duration::from_secs(2);
 
 /// How often the table is checked for values that got no column.
 const MISFITS_INTERVAL: Duration = Duration::from_hours(1);
+
+enum Outcome {
+    Sent,
+    /// A file was rotated while it was read.
+    Interrupted,
+}
 
 struct Follower<'a> {
     client: ApiClient,
@@ -70,20 +77,33 @@ pub(crate) fn run(
 impl Follower<'_> {
     async fn follow(&mut self) -> CommandResult<Exit> {
         let clock = Clock::system();
+        let options = Arc::clone(&self.options);
+        let mut open_files = OpenFiles::default();
         let mut has_succeeded = false;
         let mut loaded_digest = None;
         let mut retry_delay = POLL_INTERVAL;
         let mut retry_at = Duration::ZERO;
         loop {
             let polled_at = clock.monotonic();
-            let digest = Listing::of(&self.options).ok().map(|listing| listing.digest());
+            let digest = poll(&options, &mut open_files);
             let has_changed = digest != loaded_digest;
 
             if has_changed || polled_at >= retry_at {
                 retry_delay = if has_changed { POLL_INTERVAL } else { RETRY_DELAY_MAX.min(2 * retry_delay) };
                 loaded_digest = digest;
-                match self.load().await {
-                    Ok(()) => has_succeeded = true,
+                let removed = open_files.removed();
+                locked(&self.cache).removed.clone_from(&removed);
+                let result = tokio::select! {
+                    result = self.load() => result,
+                    never = keep_polling(&options, &mut open_files) => match never {},
+                };
+                match result {
+                    Ok(Outcome::Interrupted) => {}
+                    Ok(Outcome::Sent) => {
+                        has_succeeded = true;
+                        locked(&self.cache).removed.clear();
+                        open_files.close_finished(&removed);
+                    }
                     Err(failure) if !has_succeeded && is_rejection(&failure) => return Err(failure),
                     Err(failure) => {
                         self.client.notes.print_error(&failure);
@@ -100,14 +120,14 @@ impl Follower<'_> {
         }
     }
 
-    async fn load(&mut self) -> CommandResult<()> {
+    async fn load(&mut self) -> CommandResult<Outcome> {
         let planner = self.client.clone();
         let options = Arc::clone(&self.options);
         let cache = Arc::clone(&self.cache);
         let runtime = Handle::current();
         let prepare =
             move || Load::prepare(&planner, &runtime, &options, &mut locked(&cache), OutputFormat::Table);
-        let Some(load) = streams::blocking(prepare).await?.map(Arc::new) else { return Ok(()) };
+        let Some(load) = streams::blocking(prepare).await?.map(Arc::new) else { return Ok(Outcome::Sent) };
 
         let records_before = self.sent.records;
         let result = send(&self.client, &load, &mut self.sent).await;
@@ -120,7 +140,10 @@ impl Follower<'_> {
             report_misfits(&self.client, self.sent.stream, self.options.each.is_some()).await;
         }
         // The next load finds what a rotation has taken from this one.
-        result.or_else(|failure| if load.has_changed_file() { Ok(()) } else { Err(failure) })
+        match result {
+            Err(_) if load.has_changed_file() => Ok(Outcome::Interrupted),
+            result => result.map(|()| Outcome::Sent),
+        }
     }
 
     fn print_refusals(&mut self, load: &Load) {
@@ -133,6 +156,21 @@ impl Follower<'_> {
             }
             self.refused_since.insert(name, since);
         }
+    }
+}
+
+/// Returns a value that changes with the files.
+fn poll(options: &LoadOptions, open_files: &mut OpenFiles) -> Option<(u64, u64)> {
+    let listing = Listing::of(options).ok()?;
+    open_files.update(&listing);
+    Some((listing.digest(), open_files.removed_bytes()))
+}
+
+/// Opens the files that appear while a load waits for the server, because they may be gone before the next one.
+async fn keep_polling(options: &LoadOptions, open_files: &mut OpenFiles) -> Infallible {
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        poll(options, open_files);
     }
 }
 

@@ -26,8 +26,10 @@ const UNSUPPORTED_FORMATS: [(&[u8], &str); 11] = [
 const BINARY_CHECK_BYTES: usize = 512;
 
 /// The tags with which web pages begin.
-const HTML_TAGS: [&str; 12] =
-    ["!doctype", "!--", "html", "head", "body", "meta", "title", "script", "style", "div", "h1", "table"];
+const HTML_TAGS: [&str; 15] = [
+    "!doctype", "br", "p", "link", "center", "html", "head", "body", "meta", "title", "script", "style",
+    "div", "h1", "table",
+];
 
 const TAR_MAGIC_AT: usize = 257;
 
@@ -63,12 +65,15 @@ pub(crate) fn ensure_text(head: &[u8]) -> Result<(), Error> {
 /// Returns whether the input begins like a web page, such as the login page that a failed download has saved.
 pub(crate) fn is_html(head: &[u8]) -> bool {
     let Some(tag) = head.trim_ascii_start().strip_prefix(b"<") else { return false };
-    HTML_TAGS.iter().any(|name| match tag.split_at_checked(name.len()) {
-        Some((start, _)) if !start.eq_ignore_ascii_case(name.as_bytes()) => false,
-        // Some exports name their columns like `<TITLE>,<DATE>`.
-        Some((_, [b'>', b',' | b';' | b'\t' | b'|', ..])) | None => false,
-        Some((_, rest)) => rest.first().is_some_and(|next| *next == b'>' || next.is_ascii_whitespace()),
-    })
+    tag.starts_with(b"!--")
+        || HTML_TAGS.iter().any(|name| match tag.split_at_checked(name.len()) {
+            Some((start, _)) if !start.eq_ignore_ascii_case(name.as_bytes()) => false,
+            // Some exports name their columns like `<TITLE>,<DATE>`.
+            Some((_, [b'>', b',' | b';' | b'\t' | b'|', ..])) | None => false,
+            Some((_, rest)) => {
+                rest.first().is_some_and(|next| b">/".contains(next) || next.is_ascii_whitespace())
+            }
+        })
 }
 
 /// Returns whether `head` has a complete line that is not blank.

@@ -33,6 +33,7 @@ pub struct DeclaredFormat {
 
 /// What the user knows about a file or a pipe. Each option replaces a guess.
 #[derive(Clone, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent options")]
 pub struct ReadOptions {
     /// The encoding. A byte order mark overrides it.
     pub charset: Option<Charset>,
@@ -42,8 +43,11 @@ pub struct ReadOptions {
     pub csv: CsvOptions,
     /// With [`Format::Lines`], the lines that begin a record. The others continue one.
     pub multiline: Option<FirstLine>,
-    /// Whether NUL bytes at the start are ignored. A log file has them if it was truncated while its writer kept its offset.
+    /// Whether NUL bytes before the input, and before a line of text, are ignored. A log file has them after a crash, or if
+    /// it was truncated while its writer kept its offset.
     pub skips_leading_nuls: bool,
+    /// Whether a bare CR never ends a line of text.
+    pub keeps_carriage_returns: bool,
     /// Whether the input may still grow, so that a last record without its end is left out.
     pub may_grow: bool,
     /// Whether the writer of such an input has paused, so that a log event with complete lines has ended.

@@ -15,7 +15,7 @@ use crate::export::Export;
 use crate::format::{DeclaredFormat, Format, ReadOptions};
 use crate::json::{BYTE_ORDER_MARK, JsonReader};
 use crate::lines::{MultilineReader, advance_line, next_line};
-use crate::window::{Position, Window};
+use crate::window::{LineEnds, Position, Window};
 
 /// The number of bytes needed to detect the compression and the encoding.
 const MAGIC_BYTES: usize = 4;
@@ -94,7 +94,13 @@ impl<'a> RecordReader<'a> {
         };
 
         let mut window = Window::new(input, record_bytes_max);
-        if options.skips_leading_nuls && head.starts_with(&[0; MAGIC_BYTES]) {
+        window.skips_nuls = options.skips_leading_nuls;
+        if options.keeps_carriage_returns {
+            window.line_ends = LineEnds::LineFeed;
+        }
+        // Binary formats may begin with a few NUL bytes too.
+        let nuls = if is_log(declared.format) && encoding.is_none() { &[0][..] } else { &[0; MAGIC_BYTES] };
+        if window.skips_nuls && head.starts_with(nuls) {
             skip_nuls(&mut window)?;
         }
         if window
@@ -132,6 +138,7 @@ impl<'a> RecordReader<'a> {
     ) -> RecordReader<'a> {
         let mut window = Window::resume(Box::new(input), record_bytes_max, checkpoint.position);
         window.may_grow = options.may_grow;
+        window.skips_nuls = options.skips_leading_nuls;
         let mut reader = checkpoint.reader.clone();
         if let FormatReader::Multiline(lines) = &mut reader {
             lines.is_paused = options.is_paused;
@@ -235,6 +242,11 @@ impl<'a> RecordReader<'a> {
         self.window.has_open_record
     }
 
+    /// Returns whether a bare CR has ended a line of text.
+    pub fn splits_at_carriage_returns(&self) -> bool {
+        self.window.line_ends == LineEnds::LineFeedOrCarriageReturn
+    }
+
     /// Returns how many bytes of decompressed UTF-8 were consumed. Before the first record, these are those of the header.
     pub fn offset(&self) -> u64 {
         self.window.offset()
@@ -291,6 +303,7 @@ impl FormatReader {
         match self {
             FormatReader::Json(json) => json.next(window),
             FormatReader::Csv(csv) => csv.next(window),
+            FormatReader::Lines if window.skips_nuls => Ok(next_line(window)?.map(without_leading_nuls)),
             FormatReader::Lines => next_line(window),
             FormatReader::Multiline(lines) => lines.next(window),
         }
@@ -302,22 +315,25 @@ impl FormatReader {
         options: &ReadOptions,
         begins_like_html: bool,
     ) -> Result<FormatReader, Error> {
+        let may_have_nuls = window.skips_nuls && (is_log(format) || format == Format::Json);
+        let ensure_text = |head: &[u8]| {
+            let first_line = head.split_inclusive(|byte| *byte == b'\n').next();
+            detect::ensure_text(first_line.filter(|line| may_have_nuls && line.is_ascii()).unwrap_or(head))
+        };
         if format == Format::Json {
-            detect::ensure_text(window.buffered())?;
+            ensure_text(window.buffered())?;
+            if detect::is_html(window.buffered()) {
+                return Err(html_error("JSON"));
+            }
             return Ok(FormatReader::Json(JsonReader::default()));
         }
 
         let head = window.fill_until(detect::has_line);
-        detect::ensure_text(head)?;
+        ensure_text(head)?;
         let is_json = detect::is_json(head);
         let is_html = begins_like_html || detect::is_html(head);
         Ok(match format {
-            Format::Csv if is_html => {
-                return Err(Error::Unsupported(
-                    "the input is an HTML page, such as a login or error page, and not CSV: download it again"
-                        .to_owned(),
-                ));
-            }
+            Format::Csv if is_html => return Err(html_error("CSV")),
             Format::Csv if is_json && head.trim_ascii_start().starts_with(b"{") => {
                 return Err(Error::Malformed(
                     "line 1: the input is JSON, but its name or type says CSV".to_owned(),
@@ -342,6 +358,20 @@ impl FormatReader {
             _ => FormatReader::Lines,
         })
     }
+}
+
+fn is_log(format: Format) -> bool {
+    matches!(format, Format::Lines | Format::JsonOrLines)
+}
+
+fn html_error(expected: &str) -> Error {
+    let page = "an HTML page, such as a login or error page";
+    Error::Unsupported(format!("the input is {page}, and not {expected}: download it again"))
+}
+
+/// A line that has nothing else stays as it is.
+fn without_leading_nuls(line: &[u8]) -> &[u8] {
+    line.split_at(line.iter().position(|byte| *byte != 0).unwrap_or(0)).1
 }
 
 /// Advances to the first byte that is not NUL. Fails if there is none, as in a download that has not begun.

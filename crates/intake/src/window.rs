@@ -10,6 +10,7 @@ const INITIAL_BUFFER_BYTES: usize = 1 << 10;
 /// The buffer grows to this size while reads fill it, and further only for a long record.
 pub(crate) const TARGET_BUFFER_BYTES: usize = 64 << 10;
 
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(crate) struct Window<'a> {
     input: Box<dyn Read + 'a>,
     /// The buffer. The current record begins at `start`, the next unread byte is at `cursor`, and the buffered input
@@ -30,6 +31,7 @@ pub(crate) struct Window<'a> {
     /// Whether such a record was left out.
     pub(crate) has_open_record: bool,
     pub(crate) line_ends: LineEnds,
+    pub(crate) skips_nuls: bool,
     /// Waits a moment, and returns whether no more input has arrived.
     pub(crate) is_idle: Option<Box<dyn FnMut() -> bool + 'a>>,
     /// An error from refilling the buffer. The parser sees it as the end of the input until it calls `check`, so that
@@ -70,6 +72,7 @@ impl<'a> Window<'a> {
             may_grow: false,
             has_open_record: false,
             line_ends: LineEnds::Undecided,
+            skips_nuls: false,
             is_idle: None,
             deferred_error: None,
         }

@@ -86,6 +86,8 @@ pub enum Cause {
     InvalidToken,
     /// A log has reached its size limit.
     SizeLimit,
+    /// An input has a JSON syntax error.
+    InvalidJson,
     /// An input file lacks its end, as it does while it is being written.
     UnfinishedFile,
 }

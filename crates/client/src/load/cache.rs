@@ -9,6 +9,7 @@ use host::Clock;
 
 use crate::load::input::{FileId, Input, ReadState};
 use crate::load::matching::Match;
+use crate::load::open_files::RemovedFile;
 use crate::load::progress::Step;
 use crate::load::text::TextColumn;
 
@@ -34,6 +35,8 @@ pub(crate) struct FileCache {
     /// Whether the table had no values when this process began, and how many records the process has sent.
     has_created_table: bool,
     pub(crate) sent_records: u64,
+    /// The files that have left their directories, for the next load.
+    pub(crate) removed: Vec<RemovedFile>,
 }
 
 #[derive(Debug)]
@@ -42,6 +45,8 @@ struct Backoff {
     /// How the file was matched. `None` if it could not be hashed.
     matched: Option<Discriminant<Match>>,
     until: Duration,
+    /// A file that is smaller has other content.
+    bytes: Option<u64>,
 }
 
 impl FileCache {
@@ -72,12 +77,13 @@ impl FileCache {
         if let (Some(id), Step::Wait | Step::Doubtful { .. } | Step::Invalid(_)) = (input.file_id(), step) {
             let until = Clock::system().monotonic() + BACKOFF_FACTOR * input.read_time;
             let matched = matched.map(std::mem::discriminant);
-            self.backoffs.insert(id, Backoff { step: step.clone(), matched, until });
+            self.backoffs.insert(id, Backoff { step: step.clone(), matched, until, bytes: input.bytes() });
         }
     }
 
     fn backoff(&self, input: &Input) -> Option<&Backoff> {
-        self.backoffs.get(&input.file_id()?).filter(|backoff| backoff.until > Clock::system().monotonic())
+        let backoff = self.backoffs.get(&input.file_id()?)?;
+        (backoff.until > Clock::system().monotonic() && input.bytes() >= backoff.bytes).then_some(backoff)
     }
 
     pub(super) fn add_recent(&mut self, digests: VecDeque<u64>) {

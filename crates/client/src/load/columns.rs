@@ -13,14 +13,15 @@ use intake::{ColumnTypes, Format};
 use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
 use sealer::{Kind, Pin, Shape};
-use serde::de::IgnoredAny;
 use tokio::runtime::Handle;
 
 use crate::client::{ApiClient, RESPONSE_TIMEOUT};
+use crate::dependents::warn_of_affected;
 use crate::load::input::{Input, record_bytes_max};
 use crate::load::options::{LoadOptions, TEXT};
 use crate::load::path_values::{Additions, PathValue, name_conflict};
 use crate::parquet::{ParquetLoad, conflict_notes, listed};
+use crate::report::StreamDetails;
 
 /// How long a request is retried if the load can do without it. It may need the store, which an append does not.
 const OPTIONAL_TIMEOUT: Duration = Duration::from_secs(15);
@@ -153,8 +154,8 @@ impl Columns {
             let query = [("column", TEXT), ("type", &kind)];
             self.client.stream_request(Method::PUT, &[&self.stream, "pins"], &query).timeout(RESPONSE_TIMEOUT)
         };
-        let response = self.runtime.block_on(self.client.fetch_json::<IgnoredAny>(request));
-        response.map(drop).map_err(|failure| match failure.cause {
+        let response = self.runtime.block_on(self.client.fetch_json::<StreamDetails>(request));
+        response.map(|stream| warn_of_affected(&stream.affected)).map_err(|failure| match failure.cause {
             Cause::MissingScope => {
                 failure.hint("set the pin once with another token; --parse then leaves it alone")
             }

@@ -10,7 +10,7 @@ use sealer::Pin;
 
 use crate::load::columns::Columns;
 use crate::load::files::list_names;
-use crate::load::header::Header;
+use crate::load::header::{Header, HeaderKind};
 use crate::load::input::Input;
 use crate::load::options::{LoadOptions, TEXT};
 use crate::load::text::TextColumn;
@@ -18,6 +18,8 @@ use crate::parquet::listed;
 
 /// How many differences get a note of their own, unless `--verbose` is set.
 const NOTES_MAX: usize = 5;
+
+const PATHS_BYTES_MAX: usize = 128 << 10;
 
 /// What a header is known of. A column that a part lacks may be in the other records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,7 +69,13 @@ impl Comparer {
     ) -> CommandResult<()> {
         let mut paths = vec![TEXT.to_owned()];
         paths.extend(input.path_values.iter().map(|value| Pin::path_of_key(&value.key)));
-        paths.extend(header.paths().take(DECLARED_COLUMNS_MAX.saturating_sub(paths.len())).cloned());
+        paths.extend(header.paths().cloned());
+        // Such keys are data, and would not fit into the request.
+        if paths.len() > DECLARED_COLUMNS_MAX
+            || paths.iter().map(String::len).sum::<usize>() > PATHS_BYTES_MAX
+        {
+            return Ok(());
+        }
         self.look_up(columns, &paths)?;
         let Some(lookup) = self.lookups.get(&paths) else { return Ok(()) };
 
@@ -80,10 +88,11 @@ impl Comparer {
 
         let difference = self.difference(lookup, header, &paths);
         if options.is_strict && (difference.shares_none || difference.looks_renamed) {
-            return Err(difference.refusal(input, options));
+            return Err(difference.refusal(input, header, options));
         }
         // The first lines of a log that is followed say little about the keys of the next ones.
-        let is_whole = extent == Extent::WholeFile && (header.is_explicit || !options.follows);
+        let is_whole =
+            extent == Extent::WholeFile && (header.kind != HeaderKind::Records || !options.follows);
         if !difference.added.is_empty() || (is_whole && difference.absent_count() > 0) {
             self.differences.entry(difference.describe()).or_default().push(input.name());
         }
@@ -175,15 +184,15 @@ impl Difference {
         parts.join(", ")
     }
 
-    fn refusal(&self, input: &Input, options: &LoadOptions) -> CommandError {
+    fn refusal(&self, input: &Input, header: &Header, options: &LoadOptions) -> CommandError {
         let guess = if self.shares_none { "" } else { ", which looks like a renaming" };
-        let fix = if self.shares_none {
-            "for CSV without a header, add --columns NAMES"
-        } else {
-            "to keep the table's names for CSV, add --header --columns NAMES"
+        let fix = match (header.kind, self.shares_none) {
+            (HeaderKind::Csv, true) => "; if it has no header, add --columns NAMES",
+            (HeaderKind::Csv, false) => "; to keep the table's names, add --header --columns NAMES",
+            _ => "",
         };
         CommandError::usage(format!("{} {}{guess}", input.name(), self.describe())).hint(format!(
-            "to load it as it is, run `loghold append {}{}` with the same other options, but without --strict; {fix}",
+            "to load it as it is, run `loghold append {}{}` with the same other options, but without --strict{fix}",
             if options.resumes() { "--resume " } else { "" },
             options.arguments_for(&input.path)
         ))

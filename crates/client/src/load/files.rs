@@ -13,8 +13,9 @@ use cli::terminal::notes::Notes;
 use host::if_exists;
 use quantity::counted;
 
+use crate::load::input::{FileId, stamp_of};
 use crate::load::options::LoadOptions;
-use crate::load::rotation::is_rotated_name;
+use crate::load::rotation::{is_rotated_name, plain_name};
 use crate::load::table_formats::Table;
 
 /// How many names a note lists, unless `--verbose` is set.
@@ -87,6 +88,8 @@ pub(super) struct ListedFile {
     pub(super) is_from_directory: bool,
     /// Why an entry of a directory cannot be loaded. It may itself be a directory.
     pub(super) failure: Option<CommandError>,
+    /// Which file it was, and when that was written, in seconds since the Unix epoch.
+    pub(super) identity: Option<(FileId, i64)>,
 }
 
 impl Listing {
@@ -156,9 +159,9 @@ impl Listing {
     }
 
     fn add(&mut self, path: PathBuf, is_from_directory: bool, metadata: Option<&Metadata>) {
-        let stamp = metadata.map(|file| (file.ino(), file.len(), file.ctime(), file.ctime_nsec()));
-        (path.as_os_str(), stamp).hash(&mut self.hasher);
-        self.files.push(ListedFile { path, is_from_directory, failure: None });
+        (path.as_os_str(), metadata.map(stamp_of)).hash(&mut self.hasher);
+        let identity = metadata.filter(|file| file.is_file()).map(|file| (FileId::of(file), file.mtime()));
+        self.files.push(ListedFile { path, is_from_directory, failure: None, identity });
     }
 
     fn add_failure(&mut self, path: &Path, failure: CommandError) {
@@ -166,14 +169,12 @@ impl Listing {
             path: path.to_owned(),
             is_from_directory: true,
             failure: Some(failure),
+            identity: None,
         });
     }
 
     fn add_directory(&mut self, dir: &Path, options: &LoadOptions) -> CommandResult<()> {
-        if let Some(table) = Table::around(dir) {
-            return Err(table.error());
-        }
-        match self.walk(dir) {
+        match Table::around(dir).map_or_else(|| self.walk(dir), |table| Err(table.error())) {
             Err(failure) if options.follows => self.add_failure(dir, failure),
             result => result?,
         }
@@ -238,6 +239,12 @@ fn sorted_entries(dir: &Path) -> io::Result<Vec<(OsString, DirEntry)>> {
     let mut entries = entries.collect::<io::Result<Vec<_>>>()?;
     entries.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
     Ok(entries)
+}
+
+/// Returns whether a directory of this host has a file whose name says that it is the one from `path`, after a rotation.
+pub(super) fn has_rotated_sibling(path: &str) -> bool {
+    let entries = Path::new(path).parent().and_then(|dir| sorted_entries(dir).ok()).unwrap_or_default();
+    entries.iter().any(|(name, _)| is_rotated_name(plain_name(path), &name.to_string_lossy()))
 }
 
 /// Follows a link. For other entries, it saves the lookup of the whole path.

@@ -41,6 +41,7 @@ pub(super) fn print_findings(planned: &[(Input, Step)], options: &LoadOptions, n
             Step::Send { history: History::Moved(old), numbers, .. } if numbers.is_empty() => {
                 found.moved.push(format!("{name} (was {old})"));
             }
+            _ if input.parsed.as_ref().is_some_and(|parsed| parsed.sent_lines > 0) => {}
             Step::Send { history: History::CutLine, numbers, .. } => {
                 found.cut_lines.push(format!("{name} (record {})", numbers.start + 1));
             }

@@ -1,7 +1,7 @@
 //! Hashes a file, and finds the known files with which it begins. After that, it can hash only what the file has gained.
 
 use std::fs::File;
-use std::io;
+use std::io::{self, Read};
 
 use crate::load::blocks::{BLOCK_BYTES, SeenBytes};
 use crate::load::identity::{Content, ContentHasher, HashState, Prefix};
@@ -26,12 +26,16 @@ impl HashedFile {
         Ok(HashedFile { seen, state, content, prefixes })
     }
 
-    /// Hashes only the new bytes. Returns `None` if the file is small or compressed, or has not just grown at its end.
+    /// Hashes only the new bytes. Returns `None` if the file is small, or has not just been renamed or grown at its end.
     pub(super) fn extended(&self, file: File, start: u64, known: &KnownFiles) -> Option<HashedFile> {
-        if self.state.is_compressed || self.seen.len < BLOCK_BYTES {
+        if self.seen.len < BLOCK_BYTES {
             return None;
         }
         let mut seen = self.seen.clone();
+        if self.state.is_compressed {
+            let has_grown = seen.extend(file, start)?.read(&mut [0]).ok()? > 0;
+            return (!has_grown).then(|| self.clone());
+        }
         let mut prefixes = self.shorter_prefixes(known);
         let hasher = ContentHasher::resume(self.state.clone(), seen.extend(file, start)?);
         let (state, content) = hash_rest(hasher, known, &mut prefixes).ok()?;

@@ -17,10 +17,18 @@ const SAMPLE_LINE_BYTES_MAX: usize = 16 << 10;
 #[derive(Debug, Default)]
 pub(super) struct Header {
     pub(super) keys: Vec<HeaderKey>,
-    /// Whether the input names its columns, as CSV and Parquet do. In JSON, a key may just be rare.
-    pub(super) is_explicit: bool,
+    pub(super) kind: HeaderKind,
     /// The first lines of text.
     pub(super) lines: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum HeaderKind {
+    Csv,
+    Parquet,
+    /// JSON and text name no columns, and a key may just be rare.
+    #[default]
+    Records,
 }
 
 #[derive(Debug)]
@@ -44,9 +52,9 @@ pub(super) struct KeyCounter {
 }
 
 impl Header {
-    pub(super) fn explicit<'a>(keys: impl Iterator<Item = &'a str>) -> Header {
+    pub(super) fn explicit<'a>(kind: HeaderKind, keys: impl Iterator<Item = &'a str>) -> Header {
         let key = |key| HeaderKey { path: Pin::path_of_key(key), makes_column: true, is_usual: true };
-        Header { keys: keys.map(key).collect(), is_explicit: true, lines: Vec::new() }
+        Header { keys: keys.map(key).collect(), kind, lines: Vec::new() }
     }
 
     pub(super) fn paths(&self) -> impl Iterator<Item = &String> {
@@ -110,6 +118,10 @@ impl KeyCounter {
             makes_column: count > 0 && !Pin::is_needed_for(&key),
             is_usual: 2 * count >= self.records,
         };
-        Header { keys: counts.into_iter().map(to_key).collect(), is_explicit: false, lines: self.lines }
+        Header {
+            keys: counts.into_iter().map(to_key).collect(),
+            kind: HeaderKind::Records,
+            lines: self.lines,
+        }
     }
 }

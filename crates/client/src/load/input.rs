@@ -8,7 +8,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, UNIX_EPOCH};
 
 use cli::process::exit::{Cause, CommandError, CommandResult, Exit};
 use cli::process::input::{display_name, open};
@@ -36,6 +36,9 @@ const PAUSED_AFTER: Duration = Duration::from_secs(10);
 /// The same with `--follow`, and the time after which a file's size and modification time are sure to show a change.
 const QUIET_AFTER: Duration = Duration::from_millis(700);
 
+/// A file that has left its directory is complete if it has not changed for so long.
+pub(super) const REMOVED_AFTER: Duration = Duration::from_secs(30);
+
 /// The size limit of a JSON object that wraps a batch (`--each`). The whole object is buffered, because its other keys
 /// may follow the batch.
 const WRAPPER_BYTES_MAX: usize = 1 << 30;
@@ -51,6 +54,12 @@ pub(super) struct Input {
     pub(super) format: Format,
     /// Whether the lines of a log event are joined.
     pub(super) is_multiline: bool,
+    /// Whether it is read as the version did that has begun to load it, for which a bare CR ended no line.
+    pub(super) keeps_carriage_returns: bool,
+    /// Whether it has looked like JSON, but also has lines of text.
+    pub(super) has_mixed_lines: bool,
+    /// Whether the directory has lost it, so that only an open handle reaches it.
+    pub(super) is_removed: bool,
     /// `None` for a pipe, which can be read only once.
     pub(super) file: Option<FileInfo>,
     /// Whether its last record may still be being written, and whether it is, so that it waits.
@@ -93,8 +102,9 @@ pub(super) struct FileId(u64, u64);
 #[derive(Clone, Debug)]
 pub(super) struct ReadState {
     hashed: Arc<HashedFile>,
-    /// The size and the modification time of the file, if it was not being written.
-    stamp: Option<(u64, SystemTime)>,
+    metadata: Metadata,
+    /// Whether the file was not being written, so that any later change shows in its metadata.
+    was_quiet: bool,
     cursor: Option<Arc<Cursor>>,
 }
 
@@ -116,6 +126,14 @@ pub(super) struct Parsed {
     pub(super) parquet: Option<ParquetFile>,
     /// The last point before the records that are new.
     pub(super) start: Option<Arc<Cursor>>,
+    /// How many lines of the first record to send the stream has as a record of their own.
+    pub(super) sent_lines: usize,
+}
+
+impl FileId {
+    pub(super) fn of(metadata: &Metadata) -> FileId {
+        FileId(metadata.dev(), metadata.ino())
+    }
 }
 
 impl ReadState {
@@ -137,6 +155,9 @@ impl Input {
             may_grow,
             has_open_record,
             is_paused: false,
+            keeps_carriage_returns: false,
+            has_mixed_lines: false,
+            is_removed: false,
             path_values,
             parsed,
             read_state: None,
@@ -182,11 +203,22 @@ impl Input {
         let modified = info.metadata.modified().ok();
         let age = modified.and_then(|time| Clock::system().wall().duration_since(time).ok());
         let may_be_written = options.resumes() && !options.is_complete;
-        self.may_grow = may_be_written && age.is_none_or(|age| age < SETTLED_AFTER);
+        // Unlike the modification time, this cannot be set.
+        let unchanged_for = time_since_change(&info.metadata);
+        let is_settled = age.is_some_and(|age| age >= SETTLED_AFTER)
+            || (self.is_removed && unchanged_for >= REMOVED_AFTER);
+        self.may_grow = may_be_written && !is_settled;
 
-        let stamp = modified.map(|time| (info.bytes, time));
         let continued = match earlier {
-            Some(earlier) if stamp.is_some() && earlier.stamp == stamp => Some(Arc::clone(&earlier.hashed)),
+            Some(earlier) if earlier.was_quiet && stamp_of(&earlier.metadata) == stamp_of(&info.metadata) => {
+                Some(Arc::clone(&earlier.hashed))
+            }
+            // It was written, but not at its end.
+            Some(earlier)
+                if earlier.hashed.seen.len == info.bytes && earlier.metadata.modified().ok() != modified =>
+            {
+                None
+            }
             Some(earlier) => earlier.hashed.extended(self.open_unchanged()?, info.start, known).map(Arc::new),
             None => None,
         };
@@ -199,17 +231,18 @@ impl Input {
         };
 
         let has_grown = hashed.seen.len != info.bytes;
-        let is_older_than = |limit| !has_grown && age.is_some_and(|age| age >= limit);
+        let is_quiet = !has_grown && unchanged_for >= QUIET_AFTER;
         // A compressed file says itself where it ends.
         self.may_grow = may_be_written && !hashed.state.is_compressed && (self.may_grow || has_grown);
-        self.is_paused = is_older_than(if options.follows { QUIET_AFTER } else { PAUSED_AFTER });
+        self.is_paused =
+            (is_quiet && options.follows) || (!has_grown && age.is_some_and(|age| age >= PAUSED_AFTER));
         self.file = Some(FileInfo { bytes: hashed.seen.len, seen: hashed.seen.clone(), ..info.clone() });
 
         let content = hashed.content;
         let mut prefixes = hashed.prefixes(known);
         if options.follows {
-            let stamp = stamp.filter(|_| is_older_than(QUIET_AFTER));
-            self.read_state = Some(ReadState { hashed, stamp, cursor: None });
+            let metadata = info.metadata.clone();
+            self.read_state = Some(ReadState { hashed, metadata, was_quiet: is_quiet, cursor: None });
         }
         if info.is_parquet && known.in_partitions(content).next().is_some() {
             let content = content.in_partition(&self.partition_of_parquet()?);
@@ -243,7 +276,7 @@ impl Input {
     }
 
     pub(super) fn file_id(&self) -> Option<FileId> {
-        self.file.as_ref().map(|file| FileId(file.metadata.dev(), file.metadata.ino()))
+        self.file.as_ref().map(|file| FileId::of(&file.metadata))
     }
 
     pub(super) fn name(&self) -> String {
@@ -317,7 +350,7 @@ impl Input {
         };
         bytes_read.set(bytes_read.get() + checkpoint.offset() / BLOCK_BYTES * BLOCK_BYTES);
         let bytes = bytes.skip_to(checkpoint.offset()).map_err(|error| self.read_error(&error))?;
-        Ok(RecordReader::resume(bytes, checkpoint, &self.read_options(options), record_bytes_max()))
+        Ok(RecordReader::resume(bytes, checkpoint, &self.read_options(options), self.own_bytes_max()))
     }
 
     pub(super) fn records<'a>(
@@ -327,15 +360,27 @@ impl Input {
     ) -> Result<RecordReader<'a>, intake::Error> {
         let read = self.read_options(options);
         let Some(each) = options.each.clone() else {
-            return RecordReader::open_with(bytes, self.format.into(), &read, record_bytes_max());
+            return RecordReader::open_with(bytes, self.format.into(), &read, self.own_bytes_max());
         };
         RecordReader::open_with(bytes, self.format.into(), &read, WRAPPER_BYTES_MAX)?
             .with_batch_path(each, record_bytes_max())
     }
 
+    /// Returns the size limit of a record without the values of its path, which JSON may spell with six bytes for one.
+    fn own_bytes_max(&self) -> usize {
+        let value_bytes = |value: &PathValue| 6 * value.to_string().len() + ",\"\":\"\"".len();
+        record_bytes_max().saturating_sub(self.path_values.iter().map(value_bytes).sum())
+    }
+
     fn read_options(&self, options: &LoadOptions) -> ReadOptions {
         let multiline = options.read.multiline.clone().filter(|_| self.is_multiline);
-        ReadOptions { may_grow: self.may_grow, is_paused: self.is_paused, multiline, ..options.read.clone() }
+        ReadOptions {
+            may_grow: self.may_grow,
+            is_paused: self.is_paused,
+            keeps_carriage_returns: self.keeps_carriage_returns,
+            multiline,
+            ..options.read.clone()
+        }
     }
 
     /// Returns the notes on how the input was interpreted so far.
@@ -369,12 +414,25 @@ impl Input {
     pub(super) fn parse_error(&self, error: &intake::Error) -> CommandError {
         let failure = CommandError::usage(format!("{}: {error}", self.name()));
         if matches!(error, intake::Error::InvalidJson(_)) {
-            return failure.hint(
+            return failure.caused_by(Cause::InvalidJson).hint(
                 "if JSON and plain text are mixed, use --format lines to append each line as a record",
             );
         }
         failure
     }
+}
+
+/// Returns what changes when a file is written, replaced or renamed.
+pub(super) fn stamp_of(metadata: &Metadata) -> (u64, u64, i64, i64) {
+    (metadata.ino(), metadata.len(), metadata.ctime(), metadata.ctime_nsec())
+}
+
+pub(super) fn time_since_change(metadata: &Metadata) -> Duration {
+    let since_epoch = Duration::new(
+        metadata.ctime().try_into().unwrap_or(0),
+        metadata.ctime_nsec().try_into().unwrap_or(0),
+    );
+    Clock::system().wall().duration_since(UNIX_EPOCH + since_epoch).unwrap_or_default()
 }
 
 /// Returns the size limit of a record, which has to fit into an append request together with its length prefix.

@@ -41,6 +41,12 @@ impl Entry {
         self.label.as_ref().map(|label| label.path.as_str()).filter(|path| !path.is_empty())
     }
 
+    /// Returns whether its last version has records that the stream lacks. `splits` is [`Split::all`].
+    pub(super) fn is_unfinished(&self, splits: &BTreeMap<u16, Split>) -> bool {
+        let waits = splits.get(&self.version.split).is_some_and(|split| split.has_open_record);
+        waits || self.progress.records < self.version.records
+    }
+
     pub(super) fn inode(&self) -> Option<Inode> {
         self.state.as_ref().map(|state| state.inode)
     }

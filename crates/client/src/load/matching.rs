@@ -6,7 +6,7 @@ use std::path::Path;
 
 use cli::process::input::open;
 
-use crate::load::identity::{Content, FileState, Inode, Prefix, starts_with};
+use crate::load::identity::{Content, Inode, Prefix, starts_with};
 use crate::load::known::{EntryId, KnownFiles};
 use crate::load::rotation::{may_be_rotated, paths_before_rotation, plain_name, without_compression};
 use crate::load::survey::Survey;
@@ -153,6 +153,7 @@ impl<'a> Matching<'a> {
         // Several hosts may have a file at one path, so a later entry with another inode replaces nothing.
         let replaces_it = |later: &EntryId| {
             *later > id
+                && self.known.get(*later).progress.records > 0
                 && !begins_with(later)
                 && (self.known.get(*later).inode() == entry.inode() || entry.inode() != Some(file.inode))
         };
@@ -249,14 +250,8 @@ impl<'a> Matching<'a> {
 
         let shares_records = |(id, count): &(EntryId, usize)| {
             let entry = self.known.get(*id);
-            // The digests of Parquet cover a sample of the rows, and those of version 0.1.6 all of them.
-            let has_same_samples = |state: &FileState| {
-                survey.split.format.is_none()
-                    && state.version.records == survey.records
-                    && state.samples.len() == *count
-            };
-            let has_same_records = (entry.state.as_ref())
-                .is_some_and(|state| state.records_digest == survey.hasher.digest || has_same_samples(state));
+            let has_same_records =
+                entry.state.as_ref().is_some_and(|state| state.records_digest == survey.hasher.digest);
             let may_be_moved = |old: &str| {
                 (has_same_records || plain_name(old) == plain_name(&file.path))
                     && !self.is_claimed(*id)

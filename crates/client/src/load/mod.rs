@@ -15,7 +15,9 @@ mod identity;
 mod input;
 mod known;
 mod labels;
+mod losses;
 mod matching;
+mod open_files;
 mod options;
 mod path_values;
 mod pipe;
@@ -54,6 +56,7 @@ use crate::load::trial::Trial;
 pub(crate) use cache::FileCache;
 pub(crate) use files::Listing;
 pub(crate) use labels::copy_progress;
+pub(crate) use open_files::OpenFiles;
 pub(crate) use options::LoadOptions;
 
 /// How often a load is planned. It starts again if another load has stored the same labels or columns meanwhile.
@@ -202,7 +205,16 @@ impl Load {
                 records.check_record().map_err(parse_error)?.ok_or_else(|| input.changed_error())?;
                 count_record(&[]);
             }
-            while let Some(record) = records.next_record().map_err(parse_error)? {
+            let mut sent_lines = parsed.sent_lines;
+            while let Some(mut record) = records.next_record().map_err(parse_error)? {
+                if sent_lines > 0 {
+                    let parts = std::mem::take(&mut sent_lines) + 1;
+                    record = record
+                        .trim_ascii_start()
+                        .splitn(parts, |byte| *byte == b'\n')
+                        .last()
+                        .unwrap_or(record);
+                }
                 count_record(additions.add_to(record).map_err(parse_error)?);
             }
         }

@@ -14,7 +14,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use crate::load::columns::Columns;
 use crate::load::comparison::{Comparer, Extent};
-use crate::load::header::{Header, KeyCounter};
+use crate::load::header::{Header, HeaderKind, KeyCounter};
 use crate::load::input::Input;
 use crate::load::options::LoadOptions;
 use crate::load::text::TextSurvey;
@@ -111,12 +111,12 @@ fn compare(
     columns.forget_lookups();
     columns.match_csv(input, types)?;
     if !types.is_empty() {
-        header = Header::explicit(types.names_of_columns());
+        header = Header::explicit(HeaderKind::Csv, types.names_of_columns());
     }
 
     let mut comparer = Comparer::default();
     if !header.keys.is_empty() {
-        let extent = if header.is_explicit { Extent::WholeFile } else { Extent::Part };
+        let extent = if header.kind == HeaderKind::Csv { Extent::WholeFile } else { Extent::Part };
         comparer.compare(columns, input, &header, extent, options)?;
         comparer.print_notes(notes);
     }

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
 use api::reports::sources::{LabelRequest, SourcesReport};
+use cli::args::stream::InputFormat;
 use cli::process::exit::{Cause, CommandError, CommandResult, Exit};
 use cli::terminal::meter::ProgressMeter;
 use cli::terminal::notes::Notes;
@@ -20,12 +21,15 @@ use crate::load::cache::FileCache;
 use crate::load::columns::Columns;
 use crate::load::comparison::{Comparer, Extent};
 use crate::load::files::{ListedFile, Listing, is_named_parquet};
+use crate::load::identity::Split;
 use crate::load::input::Input;
 use crate::load::known::KnownFiles;
+use crate::load::losses::find_losses;
 use crate::load::matching::{Fingerprint, Match, Matching};
+use crate::load::open_files::RemovedFile;
 use crate::load::options::{LoadOptions, ParseOption};
 use crate::load::path_values::PartitionTypes;
-use crate::load::progress::{History, Planner, Step};
+use crate::load::progress::{Planner, Step};
 use crate::load::survey::{LastFile, Surveyor};
 use crate::load::text::TextSurvey;
 use crate::load::{Load, pipe};
@@ -49,12 +53,13 @@ pub(super) fn plan(
     cache: &mut FileCache,
 ) -> CommandResult<Plan> {
     let notes = &client.notes;
-    let mut planned = inspect(options, notes, spools)?;
+    let mut planned = inspect(options, notes, spools, &cache.removed)?;
     // The list comes first, so that no label describes a later version of a file than the one that is hashed.
     let report = runtime.block_on(fetch_known(client, options, &planned))?;
     let is_tracked = report.is_some();
     let known = report.map(KnownFiles::from).unwrap_or_default();
-    let files = hash(&mut planned, &known, cache, options, notes)?;
+    let mut files = hash(&mut planned, &known, cache, options, notes)?;
+    skip_needless_removed_files(&mut planned, &mut files, &known, options);
     let matching = Matching::new(&known, &files, options.resumes());
     let mut steps = Planner::new(options, &known, &matching);
 
@@ -104,7 +109,11 @@ pub(super) fn plan(
     }
     comparer.print_notes(notes);
     let line_pin = text.finish(comparer.text_column.map(|found| cache.text_column(found)), options, notes);
-    let losses = if options.resumes() { find_losses(&planned, &files, &mut steps) } else { Vec::new() };
+    let losses = if options.resumes() {
+        steps.report(find_losses(&planned, &files, &known, &matching, options))
+    } else {
+        Vec::new()
+    };
 
     parquet.finish_validation(notes);
     columns.plan_added(Some(&parquet))?;
@@ -122,7 +131,7 @@ fn plan_file(
     surveyor: &mut Surveyor<'_>,
 ) -> CommandResult<Step> {
     let labels_before = steps.label_count();
-    let planned = steps.step(input, file, found, surveyor).and_then(|step| {
+    let planned = step_with_mixed_lines(input, file, found, steps, surveyor).and_then(|step| {
         let is_part = matches!(&step, Step::Send { numbers, .. } if numbers.start > 0);
         if step.sends() {
             surveyor.add_columns(input, if is_part { Extent::Part } else { Extent::WholeFile })?;
@@ -135,30 +144,65 @@ fn plan_file(
     })
 }
 
-/// Returns the paths of the files whose last records can no longer be loaded.
-fn find_losses(
-    planned: &[(Input, Step)],
-    files: &[Option<Fingerprint>],
+/// A stack trace in a JSON log must not stop `--follow`, so such a file is read as with `--format lines`.
+fn step_with_mixed_lines(
+    input: &mut Input,
+    file: &Fingerprint,
+    found: Match,
     steps: &mut Planner<'_>,
-) -> Vec<String> {
-    let mut replaced = BTreeSet::new();
-    for ((_, step), file) in planned.iter().zip(files) {
-        match (step, file) {
-            // It may be the missing file, under another name.
-            (Step::Wait, _) => return Vec::new(),
-            (Step::Send { history: History::Replaced, .. }, Some(file)) => {
-                replaced.insert(file.path.as_str());
-            }
-            _ => {}
+    surveyor: &mut Surveyor<'_>,
+) -> CommandResult<Step> {
+    let options = surveyor.options;
+    let is_log = input.format == Format::JsonOrLines || matches!(found, Match::Known(_));
+    let may_mix = is_log && options.follows && options.format == InputFormat::Auto && options.each.is_none();
+    let failure = match steps.step(input, file, found.clone(), surveyor) {
+        Err(failure) if may_mix && failure.cause == Cause::InvalidJson => failure,
+        planned => return planned,
+    };
+
+    input.format = Format::Lines;
+    input.has_mixed_lines = true;
+    match steps.step(input, file, found, surveyor)? {
+        step @ Step::Send { .. } => Ok(step),
+        _ => Err(failure),
+    }
+}
+
+/// Leaves out the removed files whose records are in the stream, or in a listed file such as their compressed copy.
+fn skip_needless_removed_files(
+    planned: &mut [(Input, Step)],
+    files: &mut [Option<Fingerprint>],
+    known: &KnownFiles,
+    options: &LoadOptions,
+) {
+    let splits = Split::all(options.each.as_ref());
+    let is_sent = |file: &Fingerprint| {
+        let mut entries = known.with_inode(file.inode).iter().map(|id| known.get(*id));
+        entries.any(|entry| entry.version.content == file.content && !entry.is_unfinished(&splits))
+    };
+    let contents_of = |file: &Fingerprint| {
+        file.prefixes.iter().map(|prefix| prefix.content).chain([file.content]).collect::<Vec<_>>()
+    };
+    let listed = planned.iter().zip(&*files).filter(|((input, _), _)| !input.is_removed);
+    let contents: BTreeSet<_> = listed.filter_map(|(_, file)| file.as_ref()).flat_map(contents_of).collect();
+
+    for ((input, step), file) in planned.iter_mut().zip(files) {
+        // The longest one says which file it is.
+        let is_copied = |file: &Fingerprint| {
+            let known = file.prefixes.iter().map(|prefix| prefix.content).max_by_key(|content| content.bytes);
+            known.iter().chain([&file.content]).any(|content| contents.contains(content))
+        };
+        if input.is_removed && file.take_if(|file| is_sent(file) || is_copied(file)).is_some() {
+            *step = Step::Duplicate;
         }
     }
-    steps.find_losses(&replaced)
 }
 
 fn inspect(
     options: &LoadOptions,
     notes: &Notes,
     spools: &mut BTreeMap<PathBuf, Arc<File>>,
+    removed: &[RemovedFile],
 ) -> CommandResult<Vec<(Input, Step)>> {
     let listing = Listing::of(options)?;
     if !options.follows {
@@ -166,9 +210,22 @@ fn inspect(
     }
     listing.ensure_none_empty(options)?;
 
-    let partitions = PartitionTypes::of(listing.files.iter().map(|file| file.path.as_path()));
+    let paths = removed.iter().map(|file| &file.path).chain(listing.files.iter().map(|file| &file.path));
+    let partitions = PartitionTypes::of(paths.map(PathBuf::as_path));
     let mut planned = Vec::new();
-    for ListedFile { path, is_from_directory, failure } in listing.files {
+    for RemovedFile { path, file, .. } in removed {
+        let mut input = Input::new(path.clone(), true, options);
+        input.path_values = partitions.values_of(path, options.filename.as_deref());
+        input.is_removed = true;
+        let is_listed = |input: &Input| {
+            listing.files.iter().any(|listed| listed.identity.map(|(id, _)| id) == input.file_id())
+        };
+        if input.inspect(Some(Arc::clone(file))).is_ok() && !is_listed(&input) {
+            planned.push((input, Step::Untracked));
+        }
+    }
+
+    for ListedFile { path, is_from_directory, failure, .. } in listing.files {
         let mut input = Input::new(path, is_from_directory, options);
         input.path_values = partitions.values_of(&input.path, options.filename.as_deref());
         let mut step = Step::Untracked;

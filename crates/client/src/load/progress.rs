@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::path::Path;
 
 use api::reports::sources::{Label, LabelRequest, encode_key};
 use cli::args::stream::InputFormat;
@@ -63,6 +62,14 @@ pub(super) enum History {
 pub(super) struct KnownAs {
     pub(super) path: Option<String>,
     pub(super) records: u64,
+}
+
+/// A known file that is gone, although the stream lacks its last records.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Loss {
+    pub(super) id: EntryId,
+    /// Whether nothing else keeps the next load from finding it again.
+    pub(super) needs_label: bool,
 }
 
 pub(super) struct Planner<'a> {
@@ -130,11 +137,15 @@ impl<'a> Planner<'a> {
             (None, None) => {
                 surveyor.ensure_data(input, &survey)?;
                 let history = match self.known.at_path(&file.path) {
+                    _ if input.is_removed => History::New,
                     [] => History::New,
                     _ => History::Replaced,
                 };
                 let has_records = |id: &EntryId| self.known.get(*id).progress.records > 0;
-                if self.options.resumes() && self.known.at_path(&file.path).iter().any(has_records) {
+                if self.options.resumes()
+                    && history == History::Replaced
+                    && self.known.at_path(&file.path).iter().any(has_records)
+                {
                     surveyor.ensure_known_header(input)?;
                 }
                 Ok(self.step_of_new(file, &survey, history, 0, None))
@@ -146,32 +157,19 @@ impl<'a> Planner<'a> {
         self.known.is_progress_lost && self.options.resumes()
     }
 
-    /// Returns the paths of the known files that are gone, although the stream lacks their last records. `replaced` has
-    /// the paths at which the command has a new file. Each loss is found once.
-    pub(super) fn find_losses(&mut self, replaced: &BTreeSet<&str>) -> Vec<String> {
-        let mut losses = Vec::new();
-        for (id, entry) in self.known.oldest_first() {
+    /// Returns the paths of the lost files, and labels them so that no later load reports them.
+    pub(super) fn report(&mut self, losses: Vec<Loss>) -> Vec<String> {
+        let mut paths = Vec::new();
+        for Loss { id, needs_label } in losses {
+            let entry = self.known.get(id);
             let Some((path, state)) = entry.path().zip(entry.state.as_ref()) else { continue };
-            let is_unfinished =
-                self.has_open_record(entry.version) || entry.progress.records < entry.version.records;
-            let is_last = self.known.at_path(path).last() == Some(&id);
-            let is_reported = state.directory == Some(Directory::REPORTED);
-            if !is_unfinished || !is_last || is_reported || self.matching.is_claimed(id) {
-                continue;
-            }
-
-            if replaced.contains(path) {
-                losses.push(path.to_owned());
-            } else if state.directory.is_some()
-                && state.directory == Directory::of(path)
-                && !Path::new(path).exists()
-            {
-                losses.push(path.to_owned());
+            paths.push(path.to_owned());
+            if needs_label {
                 let reported = FileState { directory: Some(Directory::REPORTED), ..state.clone() };
                 self.labels.push(relabelled(entry, Label::new(path.to_owned(), &reported.encode())));
             }
         }
-        losses
+        paths
     }
 
     fn step_of_known(
@@ -187,7 +185,9 @@ impl<'a> Planner<'a> {
         let is_whole = version.content.bytes == file.content.bytes;
 
         if let Some(split) = split.filter(|_| self.options.resumes()) {
-            if let (InputFormat::Auto, Some(format)) = (self.options.format, split.format) {
+            if let (InputFormat::Auto, Some(format), false) =
+                (self.options.format, split.format, input.has_mixed_lines)
+            {
                 // A rotated file may have lost its extension.
                 input.format = format;
             }
@@ -206,7 +206,17 @@ impl<'a> Planner<'a> {
             keep_line_joining(input, split, surveyor)?;
         }
 
-        let survey = surveyor.survey(input, self.known, Some(entry))?;
+        let mut survey = surveyor.survey(input, self.known, Some(entry))?;
+        let digest = entry.state.as_ref().map(|state| state.records_digest);
+        // Version 0.1.6 has ended no line at a bare CR.
+        if survey.splits_at_carriage_returns
+            && survey.known_digest != digest
+            && !file.prefix_for(&version.content).is_some_and(|prefix| prefix.splits_line)
+        {
+            input.keeps_carriage_returns = true;
+            input.cursor = None;
+            survey = surveyor.survey(input, self.known, Some(entry))?;
+        }
         let is_cut = split.is_some_and(|split| {
             !split.has_open_record && matches!(split.format, Some(Format::Csv | Format::Lines))
         }) && file.prefix_for(&version.content).is_some_and(|prefix| prefix.splits_line);
@@ -235,6 +245,12 @@ impl<'a> Planner<'a> {
         } else if entry.progress.is_doubtful && self.options.resumes() {
             self.step_in_doubt(file, &survey, Doubt::MayHaveLostRecords, Some(id))
         } else if is_cut && entry.progress.records == version.records {
+            let sent_lines = survey.shorter_digests.iter().rposition(|shorter| Some(*shorter) == digest);
+            if let Some((parsed, last)) =
+                input.parsed.as_mut().zip(sent_lines).filter(|_| self.options.follows)
+            {
+                parsed.sent_lines = last + 1;
+            }
             self.step_after_cut_line(file, &survey, entry)
         } else {
             self.step_with_label(file, entry, self.state_of(file, &survey))

@@ -11,27 +11,26 @@ use cli::terminal::meter::ProgressMeter;
 use cli::terminal::notes::Notes;
 use intake::raw_json::entries;
 use intake::{ColumnTypes, Format};
-use xxhash_rust::xxh3::xxh3_64;
 
 use crate::load::blocks::BLOCK_BYTES;
 use crate::load::cache::{FileCache, RECENT_DIGESTS_MAX};
 use crate::load::columns::Columns;
 use crate::load::comparison::{Comparer, Extent};
 use crate::load::files::is_named_parquet;
-use crate::load::header::{Header, KeyCounter};
+use crate::load::header::{Header, HeaderKind, KeyCounter};
 use crate::load::identity::{RecordHasher, Split};
 use crate::load::input::{Cursor, Input, Parsed, record_bytes_max};
 use crate::load::known::{Entry, KnownFiles};
 use crate::load::options::LoadOptions;
 use crate::load::path_values::Additions;
 use crate::load::text::TextSurvey;
-use crate::parquet::{ParquetFile, ParquetLoad, Row, WantedRows};
+use crate::parquet::{ParquetFile, ParquetLoad, WantedRows};
 
 #[derive(Debug)]
 pub(super) struct Survey {
     pub(super) split: Split,
     pub(super) records: u64,
-    /// Of Parquet, it has only a sample of the records.
+    /// Of Parquet, it may have only a sample of the records.
     pub(super) hasher: RecordHasher,
     /// The digest of as many first records as the file's known version has.
     pub(super) known_digest: Option<u64>,
@@ -40,6 +39,7 @@ pub(super) struct Survey {
     /// The hashes of its records that are samples of known files.
     pub(super) known_samples: BTreeSet<u64>,
     pub(super) header_bytes: u64,
+    pub(super) splits_at_carriage_returns: bool,
 }
 
 pub(super) struct Surveyor<'a> {
@@ -99,6 +99,7 @@ impl Surveyor<'_> {
             shorter_digests: Vec::new(),
             known_samples: BTreeSet::new(),
             header_bytes: 0,
+            splits_at_carriage_returns: false,
         };
         self.last = LastFile::default();
 
@@ -119,7 +120,14 @@ impl Surveyor<'_> {
             self.notes.note(&format!("{} has no records", input.name()));
         }
         let format_name = survey.split.format_name();
-        input.parsed = Some(Parsed { records: survey.records, format_name, csv_group: None, parquet, start });
+        input.parsed = Some(Parsed {
+            records: survey.records,
+            format_name,
+            csv_group: None,
+            parquet,
+            start,
+            sent_lines: 0,
+        });
         Ok(survey)
     }
 
@@ -128,7 +136,7 @@ impl Surveyor<'_> {
         let LastFile { mut csv_types, mut header, digests } = std::mem::take(&mut self.last);
         if !csv_types.is_empty() {
             self.columns.match_csv(input, &mut csv_types)?;
-            header = Header::explicit(csv_types.names_of_columns());
+            header = Header::explicit(HeaderKind::Csv, csv_types.names_of_columns());
         }
 
         let has_new_keys = self.cache.add_compared(header.paths());
@@ -167,14 +175,9 @@ impl Surveyor<'_> {
         }
 
         let mut meter = ProgressMeter::new(self.notes, "checked");
-        let on_row = |Row { record, is_in_sample, bytes_read }: Row<'_>| {
-            let hash = if is_in_sample { survey.hasher.add(record) } else { xxh3_64(record) };
-            if !known.with_sample(hash).is_empty() {
-                survey.known_samples.insert(hash);
-            }
-            if is_in_sample {
-                meter.show(bytes_read, input.bytes(), String::new);
-            }
+        let on_row = |record: &[u8], bytes_read| {
+            survey.add(record, known, None);
+            meter.show(bytes_read, input.bytes(), String::new);
         };
         let match_header = &mut |paths| self.columns.match_header(paths);
         let file = input.open_unchanged()?;
@@ -183,7 +186,7 @@ impl Surveyor<'_> {
 
         let keys = validated.keys();
         self.columns.match_path_values(input, &keys)?;
-        self.last.header = Header::explicit(keys.iter().map(String::as_str));
+        self.last.header = Header::explicit(HeaderKind::Parquet, keys.iter().map(String::as_str));
         survey.records = validated.records();
         Ok(validated)
     }
@@ -258,6 +261,7 @@ impl Surveyor<'_> {
         for remark in input.remarks(&records) {
             self.notes.note(&remark);
         }
+        survey.splits_at_carriage_returns = records.splits_at_carriage_returns();
         self.last.csv_types = records.column_types();
         self.last.header = keys.finish();
         let is_multiline = input.is_multiline && format == Format::Lines;

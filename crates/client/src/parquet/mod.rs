@@ -33,7 +33,7 @@ use crate::parquet::header::Targets;
 use crate::parquet::records::RecordBuilder;
 use crate::parquet::schema::{Column, SourceColumns, file_columns};
 use crate::parquet::types::{Fields, TableTypes, fields_of};
-use crate::parquet::whole_columns::{Records, RowError};
+use crate::parquet::whole_columns::Records;
 use crate::report::StreamDetails;
 
 pub(crate) use caveats::listed;
@@ -51,13 +51,11 @@ pub(crate) enum WantedRows {
     All,
 }
 
-/// A record of a file.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Row<'a> {
-    pub(crate) record: &'a [u8],
-    pub(crate) is_in_sample: bool,
-    /// An estimate of the file's bytes that were read so far.
-    pub(crate) bytes_read: u64,
+/// Why a row cannot become a record. `row` counts within its batch.
+#[derive(Debug)]
+struct RowError {
+    row: usize,
+    reason: String,
 }
 
 /// Returns the table's column for each path of a header.
@@ -102,7 +100,7 @@ impl ParquetLoad {
         Ok(load)
     }
 
-    /// Validates all values of a file, and calls `on_row` with the `wanted` rows.
+    /// Validates all values of a file, and calls `on_record` with the `wanted` rows and the bytes read so far.
     pub(crate) fn validate(
         &mut self,
         path: &Path,
@@ -110,7 +108,7 @@ impl ParquetLoad {
         record_bytes_max: usize,
         match_header: MatchHeader<'_>,
         wanted: WantedRows,
-        mut on_row: impl FnMut(Row<'_>),
+        mut on_record: impl FnMut(&[u8], u64),
     ) -> CommandResult<ParquetFile> {
         let (targets, fields, records) = Default::default();
         let source = self.source.clone();
@@ -129,24 +127,25 @@ impl ParquetLoad {
                 let number = rows_before + row as u64;
                 number < SAMPLED_FIRST_ROWS || number.is_multiple_of(SAMPLE_STEP)
             };
-            let mut on_record = |row: usize, record: &[u8]| {
+            let mut on_row = |row: usize, record: &[u8]| {
                 if wanted == WantedRows::All || is_in_sample(row) {
-                    on_row(Row { record, is_in_sample: is_in_sample(row), bytes_read });
+                    on_record(record, bytes_read);
                 }
                 Ok(())
             };
             let Some(columns) = builder.independent_columns() else {
-                return convert(&mut builder, batch, record_bytes_max, caveats, on_record);
+                return convert(&mut builder, batch, record_bytes_max, caveats, on_row);
             };
 
-            let may_be_too_large =
-                whole_columns::validate(columns, batch, record_bytes_max, caveats)? > record_bytes_max;
-            if wanted == WantedRows::All || may_be_too_large {
-                return convert(&mut builder, batch, record_bytes_max, caveats, on_record);
+            // The conversion finds the first row with an error.
+            let record_bytes = whole_columns::validate(columns, batch, record_bytes_max, caveats);
+            let may_be_invalid = record_bytes.is_none_or(|bytes| bytes > record_bytes_max);
+            if wanted == WantedRows::All || may_be_invalid {
+                return convert(&mut builder, batch, record_bytes_max, caveats, on_row);
             }
             for row in (0..batch.num_rows()).filter(|row| is_in_sample(*row)) {
                 let record = builder.build(batch, row, &mut Caveats::default());
-                on_record(row, record.map_err(|reason| RowError { row, reason })?)?;
+                on_row(row, record.map_err(|reason| RowError { row, reason })?)?;
             }
             Ok(())
         })?;

@@ -23,13 +23,6 @@ const JSON_BYTES_PER_BYTE: usize = 6;
 /// A longer key is not copied for each row of a batch.
 const LABEL_BYTES_MAX: usize = 128;
 
-/// Why a row cannot become a record. `row` counts within its batch.
-#[derive(Debug)]
-pub(super) struct RowError {
-    pub(super) row: usize,
-    pub(super) reason: String,
-}
-
 /// A column of one batch, ready to be copied into its records.
 enum Prepared {
     /// Each row's entry is a range of the text, with its comma. A null has an empty one, and a run of equal values shares one.
@@ -38,13 +31,13 @@ enum Prepared {
     Cells,
 }
 
-/// Counts the caveats of a batch, and fails for an invalid value. Returns an upper bound on the size of its records.
+/// Counts the caveats of a batch. Returns an upper bound on the size of its records, or `None` if a value is invalid.
 pub(super) fn validate(
     columns: &[Column],
     batch: &RecordBatch,
     record_bytes_max: usize,
     caveats: &mut Caveats,
-) -> Result<usize, RowError> {
+) -> Option<usize> {
     let mut record_bytes = "{}".len();
     let mut entry = String::new();
     for column in columns {
@@ -57,13 +50,12 @@ pub(super) fn validate(
         let mut longest = 0;
         for row in 0..array.len() {
             entry.clear();
-            write_entry(column, array, row, record_bytes_max, caveats, &mut entry)
-                .map_err(|reason| RowError { row, reason })?;
+            write_entry(column, array, row, record_bytes_max, caveats, &mut entry).ok()?;
             longest = longest.max(entry.len());
         }
         record_bytes += longest;
     }
-    Ok(record_bytes)
+    Some(record_bytes)
 }
 
 /// The records of a validated batch.

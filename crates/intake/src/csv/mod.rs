@@ -443,7 +443,9 @@ fn write_object<'c>(
     for ((key, conversion), (cell, raw)) in writers.iter().zip(cells) {
         let trimmed = trim(cell);
         let start = record.len();
-        if trimmed.is_empty() {
+        // Spaces pad a cell, unless they are in quotes.
+        let is_text = || !cell.is_empty() && *conversion == Conversion::AsWritten && is_quoted(row, cell);
+        if trimmed.is_empty() && !is_text() {
             continue;
         }
         if start > 1 {

@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 use std::fs::File;
+use std::time::UNIX_EPOCH;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -72,6 +73,59 @@ fn a_named_file_is_followed_through_its_rotations_and_a_signal_prints_the_total(
     assert_eq!(follower.notes(), "");
     follower.process.signal(Signal::TERM);
     assert_eq!(follower.process.exit(143).stdout, "appended 3 records to s\n");
+}
+
+#[test]
+fn a_file_that_leaves_the_directory_is_read_to_its_end_also_during_an_outage() {
+    let mut server = TestServer::start("");
+    let address = server.address().to_owned();
+    server.write("d/app.log", "a\n");
+    let _follower = spawn(&server, "s d");
+    wait_for_lines(&server, "a");
+    server.rename("d/app.log", "old.log");
+    server.grow("old.log", "b\n");
+    server.write("d/app.log", "c\n");
+    wait_for_lines(&server, "a b c");
+
+    server.kill();
+    server.grow("d/app.log", "d\n");
+    server.remove("d/app.log");
+    server.write("d/app.log", "e\n");
+    server.restart_at(&address);
+    wait_for_lines(&server, "a b c d e");
+    server.grow("old.log", "f\n");
+    server.grow("d/app.log", "g\n");
+    wait_for_lines(&server, "a b c d e f g");
+}
+
+#[test]
+fn text_in_a_json_log_and_the_late_lines_of_an_event_arrive_once() {
+    let server = TestServer::start("");
+    server.write("a.log", "{\"_text\":\"a\"}\n");
+    server.write("b.log", "INFO d\n");
+    let _followers = [Follower::start(&server, "s a.log"), Follower::start(&server, "s b.log --multiline")];
+    wait_for_lines(&server, "INFO d a");
+    server.grow("a.log", "b: panic\n\0\0\0{\"_text\":\"c\"}\n");
+    server.grow("b.log", "e\n");
+    wait_for_lines(&server, "INFO d a b: panic c e");
+    server.grow("b.log", "f\nINFO g\n");
+    wait_for_lines(&server, "INFO d INFO g a b: panic c e f");
+}
+
+#[test]
+fn a_file_with_the_size_and_the_time_of_its_predecessor_is_loaded() {
+    let server = TestServer::start("");
+    let replace = |line: &str| {
+        server.write("d/a.log", line);
+        File::options().append(true).open(server.path("d/a.log")).unwrap().set_modified(UNIX_EPOCH).unwrap();
+    };
+    replace("a\n");
+    server.write("d/b.log", "INFO\n");
+    // The event waits until the files are quiet, and so until the follower trusts their metadata.
+    let _follower = Follower::start(&server, "s d --multiline");
+    wait_for_lines(&server, "INFO a");
+    replace("b\n");
+    wait_for_lines(&server, "INFO a b");
 }
 
 #[test]

@@ -56,6 +56,23 @@ fn a_waiting_row_whose_file_is_replaced_or_removed_fails_one_load() {
 }
 
 #[test]
+fn a_loss_is_reported_by_its_own_job_also_beside_an_unfinished_file_and_for_an_emptied_one() {
+    let server = TestServer::start("");
+    server.write("other/a.log", "x\n");
+    for (number, successor) in ["item\nrice\n", "item\n"].into_iter().enumerate() {
+        let file = format!("in/{number}.csv");
+        server.write(&file, format!("item\ntea{number}\nmilk"));
+        server.run("append s in --resume");
+        server.write("in/o.csv.gz", &gzip("item\nsalt\n")[..20]);
+        server.remove(&file);
+        server.run("append s other --resume");
+        server.write(&file, successor);
+        server.fail(4, "append s in --resume");
+        server.run("append s in --resume");
+    }
+}
+
+#[test]
 fn the_only_row_of_an_export_is_loaded_once_when_it_is_complete() {
     let server = TestServer::start("");
     server.write("in/a.csv", "item,n\nmilk,2");
@@ -124,9 +141,12 @@ fn a_file_that_shares_no_column_is_refused_by_a_strict_load_and_a_web_page_is_ne
     server.run("append s 2.csv --strict --filename file --columns city,country");
     assert_contains(server.pipe("a,b\nc,d\n", "append s --format csv").exit(0).stderr, "shares no column");
 
-    for page in
-        ["<!DOCTYPE html>\n<html>\n<body>a,b</body>\n", "\n<HTML lang=en>,x\na,b\n", "<!-- a -->\n<p>\n"]
-    {
+    for page in [
+        "<!DOCTYPE html>\n<html>\n<body>a,b</body>\n",
+        "\n<HTML lang=en>,x\na,b\n",
+        "<!--[if IE]>\n<p>\n",
+        "<br />\na\n",
+    ] {
         server.write("3.csv", page);
         for options in ["", "--header", "--skip 1"] {
             assert_contains(server.fail(2, &format!("append s 3.csv {options}")), "an HTML page");
@@ -163,4 +183,13 @@ fn an_edited_parquet_file_is_recognized_by_rows_beyond_those_that_are_all_hashed
     server.run("append s in --resume");
     export("5001, 300000");
     assert_contains(server.fail(4, "append s in --resume"), "as an edited file would");
+}
+
+#[test]
+fn spaces_in_quotes_are_text() {
+    let server = TestServer::start("");
+    server.write("a.csv", "n,s\n1,\" \"\n\" \",x\n3, \n");
+    server.run("append s a.csv --strict");
+    assert_eq!(server.column("s", "s"), json!([" ", "x", null]));
+    assert_eq!(server.column("s", "n"), json!([1, null, 3]));
 }

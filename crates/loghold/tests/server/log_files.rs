@@ -82,6 +82,9 @@ fn the_hole_that_copytruncate_leaves_is_skipped_in_each_generation() {
         size += line.len();
     }
     assert_eq!(server.column("s", "left(_text, 2)"), json!(["0:", "1:", "2:"]));
+    server.write("crash.log", "\0a\n\0\0\0\0b\n");
+    server.run("append crash crash.log");
+    assert_eq!(server.column("crash", "_text"), json!(["a", "b"]));
     server.write("zeros.log", [0; 5000]);
     assert_contains(server.fail(2, "append s zeros.log"), "only NUL bytes");
 }
