@@ -34,6 +34,15 @@ SCRIPTS = {
     "postrm": "systemctl daemon-reload",
 }
 
+# The service's user is dynamic, so a group lets it read the configuration, which has the URLs of webhooks.
+PRIVATE_CONFIGURATION = """\
+getent group loghold-config >/dev/null || groupadd --system loghold-config
+if ! dpkg-statoverride --list /etc/loghold >/dev/null; then
+    chown root:loghold-config /etc/loghold
+    chmod 750 /etc/loghold
+fi
+"""
+
 
 def said(program: pathlib.Path, *words: str) -> str:
     return subprocess.run([program, *words], check=True, capture_output=True, text=True).stdout
@@ -89,7 +98,8 @@ def debian(program: pathlib.Path, folder: pathlib.Path) -> pathlib.Path:
             page = gzip.compress(said(program, "man", *words).encode(), mtime=0)
             put(f"usr/share/man/man1/{'-'.join(['loghold', *words])}.1.gz", page)
         for name, command in SCRIPTS.items():
-            put(f"DEBIAN/{name}", f"#!/bin/sh\nset -e\nif [ -d /run/systemd/system ]; then {command}; fi\n".encode(), 0o755)
+            setup = PRIVATE_CONFIGURATION if name == "postinst" else ""
+            put(f"DEBIAN/{name}", f"#!/bin/sh\nset -e\n{setup}if [ -d /run/systemd/system ]; then {command}; fi\n".encode(), 0o755)
         version = version_of(program)
         put("DEBIAN/conffiles", b"/etc/loghold/loghold.toml\n")
         control = {
@@ -97,7 +107,7 @@ def debian(program: pathlib.Path, folder: pathlib.Path) -> pathlib.Path:
             "Version": version,
             "Architecture": architecture,
             "Maintainer": "The Loghold developers <loghold@localhost>",
-            "Depends": f"libc6 (>= 2.{glibc_minor(program)}), ca-certificates",
+            "Depends": f"libc6 (>= 2.{glibc_minor(program)}), ca-certificates, passwd",
             "Section": "database",
             "Priority": "optional",
             "Description": SUMMARY,

@@ -3,6 +3,7 @@
 import json
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 import sys
@@ -38,6 +39,21 @@ def test_the_debian_package_runs_a_hold_from_a_clean_root(binary, place):
     for page in ("loghold.1.gz", "loghold-serve.1.gz"):
         assert (clean / "usr/share/man/man1" / page).stat().st_size > 500
     assert "loghold" in (clean / "usr/share/bash-completion/completions/loghold").read_text()
+
+
+@pytest.mark.skipif(shutil.which("dpkg-deb") is None, reason="dpkg-deb is of Debian")
+def test_only_root_and_the_service_may_read_the_installed_configuration(binary: pathlib.Path, place: pathlib.Path) -> None:
+    subprocess.run(["dpkg-deb", "--raw-extract", built("deb", binary, place), place / "root"], check=True)
+    [group] = re.findall(r"^SupplementaryGroups=(.+)$", (place / "root/usr/lib/systemd/system/loghold.service").read_text(), re.MULTILINE)
+    # The script runs twice, as in an upgrade, on a copy of /etc and without systemd.
+    script = """
+        cp -a /etc . && cp -a root/etc/loghold etc && mount --bind etc /etc && mount -t tmpfs tmpfs /run
+        root/DEBIAN/postinst configure && root/DEBIAN/postinst configure
+        for groups in --clear-groups "--groups=$0"; do
+            setpriv --reuid=61234 --regid=61234 "$groups" grep -c '^dir = ' /etc/loghold/loghold.toml || echo denied
+        done"""
+    done = subprocess.run(["unshare", "--mount", "sh", "-ec", script, group], cwd=place, capture_output=True, text=True, check=False)
+    assert done.stdout.split() == ["denied", "1"], done.stderr
 
 
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="systemd-analyze is not here")
