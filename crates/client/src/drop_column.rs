@@ -10,7 +10,7 @@ use reqwest::Method;
 
 use crate::client::ApiClient;
 use crate::confirm::confirm_for_stream;
-use crate::dependent_views::warn_of_broken_views;
+use crate::dependents::{warn_of_affected, warn_of_broken_views};
 use crate::pin::with_progress;
 use crate::report::StreamDetails;
 
@@ -43,6 +43,7 @@ pub(crate) fn run(
         client.notes.note(&stream.unknown_column_note(path));
     }
 
+    warn_of_affected(&preview.affected);
     if !yes {
         client.notes.note(&format!("old values: {}", preview.old_values));
         for place in &preview.beyond_reach {
@@ -57,8 +58,12 @@ pub(crate) fn run(
     let report: DropReport =
         runtime.block_on(with_progress(&client, client.fetch_json(|| request(path, "yes"))))?;
     // After a retry, the response describes a table that has already lost the column.
-    let report =
-        DropReport { had_column: preview.had_column, old_values: preview.old_values.clone(), ..report };
+    let report = DropReport {
+        had_column: preview.had_column,
+        old_values: preview.old_values.clone(),
+        affected: preview.affected.clone(),
+        ..report
+    };
     for note in &report.notes {
         client.notes.note(note);
     }

@@ -1,10 +1,11 @@
 //! The commands for streams. Each is a client of the server's HTTP API.
 
+pub mod alert;
 pub mod append;
 mod batches;
 pub mod client;
 mod confirm;
-mod dependent_views;
+mod dependents;
 mod drop_column;
 mod erase;
 mod erase_ambiguity;

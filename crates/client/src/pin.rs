@@ -14,7 +14,7 @@ use reqwest::Method;
 use serde::Deserialize;
 
 use crate::client::ApiClient;
-use crate::dependent_views::warn_of_broken_views;
+use crate::dependents::{warn_of_affected, warn_of_broken_views};
 use crate::parsed_rows::NewestRows;
 use crate::report::{StreamDetails, WithJson};
 use crate::show::print_report;
@@ -53,6 +53,7 @@ pub(crate) fn run(
     } else if !report.parsed.has_column(column) && expects_column(column, kind) {
         client.notes.note(&report.parsed.unknown_column_note(column));
     }
+    warn_of_affected(&report.parsed.affected);
     runtime.block_on(warn_of_broken_views(&client, name));
     let exit = print_report(&report, server, settings.format)?;
     if settings.format == OutputFormat::Table

@@ -1,5 +1,6 @@
 //! The parts of the server's stream reports that the commands use. With `-o json`, commands print the full response.
 
+use api::reports::alerts::AffectedQuery;
 use api::reports::settings::SettingReport;
 use api::reports::table::{ConsumerReport, StreamRow};
 use data_manager::suggestion::nearest;
@@ -36,6 +37,8 @@ pub(crate) struct StreamDetails {
     #[serde(default)]
     pub(crate) settings: Vec<SettingReport>,
     pub(crate) erasing: Option<ErasureStatus>,
+    #[serde(default)]
+    pub(crate) affected: Vec<AffectedQuery>,
 }
 
 impl StreamDetails {

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use crate::client::ApiClient;
 use crate::confirm::confirm_for_stream;
-use crate::dependent_views::warn_of_broken_views;
+use crate::dependents::warn_of_broken_views;
 use crate::report::StreamDetails;
 
 pub(crate) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> CommandResult<Exit> {

@@ -12,7 +12,7 @@ use streams::Setting;
 
 use crate::client::ApiClient;
 use crate::confirm::confirm_for_stream;
-use crate::dependent_views::warn_of_expiring_views;
+use crate::dependents::warn_of_expiring_views;
 
 pub(crate) fn run(
     name: &str,

@@ -187,7 +187,6 @@ impl ServerState {
         receivers: Option<&Receivers>,
         runtime: &Handle,
     ) {
-        let Some(receivers) = receivers else { return self.alerts.stop() };
         let server = Arc::downgrade(self);
         let run_query = move |sql: &str| Some(server.upgrade()?.start_alert_query(sql));
         self.alerts.apply(self.current().config.alert_rules(), receivers, run_query, runtime);

@@ -23,6 +23,39 @@ pub struct AlertRuleReport {
     /// Why the last evaluation failed. The alerts from before stay firing.
     pub error: Option<String>,
     pub firing: Vec<Alert>,
+    /// Why deliveries fail, with what the receivers have responded.
+    #[serde(default)]
+    pub delivery_errors: Vec<String>,
+}
+
+/// The response to `POST /v1/alerts/{name}/test`.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct TestReport {
+    pub deliveries: Vec<TestDelivery>,
+}
+
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct TestDelivery {
+    /// Such as `webhook` or `Alertmanager 2`.
+    pub receiver: String,
+    /// Null if the receiver has accepted the message.
+    pub error: Option<String>,
+}
+
+/// A stored query whose result a pin or a drop changes.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct AffectedQuery {
+    pub kind: QueryKind,
+    pub name: String,
+    /// What changes, and how to rewrite the query.
+    pub effect: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum QueryKind {
+    AlertRule,
+    View,
 }
 
 /// One row of a rule's result.
@@ -33,6 +66,9 @@ pub struct Alert {
     pub summary: Option<String>,
     /// When it began to fire.
     pub since_unix_ms: u64,
+    /// When the last evaluation that has returned it ended.
+    #[serde(default)]
+    pub seen_unix_ms: u64,
 }
 
 impl Alert {

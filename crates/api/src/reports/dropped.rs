@@ -6,6 +6,8 @@ use quantity::show_duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::reports::alerts::AffectedQuery;
+
 /// The result of dropping a column, or of a dry run.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct DropReport {
@@ -27,6 +29,9 @@ pub struct DropReport {
     pub beyond_reach: Vec<String>,
     /// The stream's notes, which count the records that are not JSON and name similar columns.
     pub notes: Vec<String>,
+    /// The alert rules and views that read the values.
+    #[serde(default)]
+    pub affected: Vec<AffectedQuery>,
 }
 
 impl DropReport {

@@ -1,5 +1,6 @@
 //! The clap definition of the command line, used for parsing, help, completions and man pages.
 
+pub mod alert;
 pub mod apply;
 pub(crate) mod dir;
 pub mod fleet;
@@ -174,6 +175,9 @@ pub enum Command {
     /// Manage views: stored queries, such as the current rows of change events
     #[command(subcommand, arg_required_else_help = true)]
     View(view::ViewCommand),
+    /// Test the receivers of alert rules
+    #[command(subcommand, arg_required_else_help = true)]
+    Alert(alert::AlertCommand),
     /// Take an online backup of a server's streams
     #[command(after_help = stream::BACKUP_HELP)]
     Backup(stream::BackupArguments),

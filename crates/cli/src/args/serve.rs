@@ -120,6 +120,10 @@ pub struct ServeArguments {
     #[arg(help_heading = ADVANCED_HEADING, long, value_name = "HOST", env = "LOGHOLD_ADVERTISE", value_parser = parse_host)]
     pub advertise: Option<String>,
 
+    /// The URL at which people reach the HTTP port through a reverse proxy, for the links in alerts
+    #[arg(help_heading = ADVANCED_HEADING, long, value_name = "URL", value_parser = parse_external_url)]
+    pub external_url: Option<Url>,
+
     /// Seal interval: the maximum time until a record is flushed to Parquet; queries see it before that [default: 1m]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub seal_after: Option<Duration>,
@@ -396,6 +400,11 @@ pub(crate) fn parse_advertised_url(text: &str) -> Result<Url, String> {
     };
     let url = parse_endpoint(text).ok().filter(is_plain);
     url.ok_or_else(|| "expected a URL that engines can reach, such as https://example.com/lake".to_owned())
+}
+
+pub(crate) fn parse_external_url(text: &str) -> Result<Url, String> {
+    parse_advertised_url(text)
+        .map_err(|_| "expected the URL of the web UI, such as https://example.com/loghold".to_owned())
 }
 
 pub(crate) fn parse_memory(text: &str) -> Result<u64, String> {

@@ -27,6 +27,7 @@ pub(super) struct ConfigFile {
     pub(super) ack: Option<RawSetting>,
     pub(super) put_every: Option<RawSetting>,
     pub(super) advertise: Option<RawSetting>,
+    pub(super) external_url: Option<RawSetting>,
     pub(super) seal_after: Option<RawSetting>,
     pub(super) expire: OneOrMany<RawSetting>,
     pub(super) grace: Option<RawSetting>,
@@ -65,7 +66,8 @@ pub(super) struct ConfigFile {
     pub(super) stale_max: Option<RawSetting>,
     pub(super) seal: OneOrMany<Table>,
     pub(super) apply: OneOrMany<Table>,
-    pub(super) alertmanager: Option<String>,
+    pub(super) alertmanager: OneOrMany<String>,
+    pub(super) alertmanager_file: Option<String>,
     pub(super) alerts: Table,
 }
 

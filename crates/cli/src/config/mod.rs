@@ -19,8 +19,9 @@ use crate::args::apply::{ALL_BLOCKS, ApplyArguments, DEFAULT_CONSUMER, DEFAULT_R
 use crate::args::sealing::parse_store;
 use crate::args::serve::{
     ConfigCommand, ServeArguments, parse_ack, parse_address, parse_advertised, parse_advertised_url,
-    parse_append_wait, parse_bucket, parse_endpoint, parse_host, parse_kafka, parse_memory, parse_postgres,
-    parse_put_every, parse_queries, parse_query_disk, parse_query_memory, parse_query_time,
+    parse_append_wait, parse_bucket, parse_endpoint, parse_external_url, parse_host, parse_kafka,
+    parse_memory, parse_postgres, parse_put_every, parse_queries, parse_query_disk, parse_query_memory,
+    parse_query_time,
 };
 use crate::args::{Arguments, Command, GlobalArguments};
 use crate::config::alerts::{AlertRule, parse_rules};
@@ -160,6 +161,7 @@ fn merge_file(
     overlay.set("query-disk", &mut serve.query_disk, file.query_disk, parse_query_disk)?;
     overlay.set("append-wait", &mut serve.append_wait, file.append_wait, parse_append_wait)?;
     overlay.set("query-time", &mut serve.query_time, file.query_time, parse_query_time)?;
+    overlay.set("external-url", &mut serve.external_url, file.external_url, parse_external_url)?;
     overlay.set("s3-advertised", &mut serve.s3_advertised, file.s3_advertised, parse_advertised_url)?;
     overlay.set_list("bucket", &mut serve.bucket, file.bucket, parse_bucket)?;
     overlay.set("s3", &mut serve.s3, file.s3, parse_address)?;
@@ -198,7 +200,7 @@ fn merge_file(
         .iter()
         .map(|table| parse_job("apply", table, parse_apply_job))
         .collect::<Result<_, _>>()?;
-    let alerts = parse_rules(&file.alerts, file.alertmanager.as_deref())?;
+    let alerts = parse_rules(&file.alerts, &file.alertmanager.0, file.alertmanager_file.as_deref())?;
     Ok(Config { table, sealers, followers, alerts })
 }
 
@@ -310,6 +312,8 @@ mod tests {
             ("[alerts.a]\nsql = 'x'\nwebhook = 'a/secret'", "[alerts.a]: webhook must be a URL that"),
             ("[alerts.a]\nsql = 'x'\nevery = '0s'", "every must be between"),
             ("[alerts.a]\nsql = 'x'\nevery = 'http://a/secret'", "[alerts.a]: every must be between"),
+            ("[alerts.a]\nsql = 'x'\nwebhook-file = 'http://a/secret'", "expects a file name"),
+            ("[alerts.a]\nsql = 'x'\nwebhook = 'http://a'\nformat = 'chat'", "format must be json,"),
             ("[alerts]\nsql = 'x'", "as in [alerts.errors]"),
             ("[[alerts]]\nsql = 'x'", "as in [alerts.errors]"),
         ] {

@@ -1,93 +1,19 @@
 //! Alert rules, and the messages that a webhook gets.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
-use std::sync::{Arc, Mutex};
-use std::thread;
-
-use rustix::process::Signal;
 use serde_json::{Value, json};
 
+use crate::harness::webhook::{REJECTED, SECRET, Webhook};
 use crate::harness::{TestServer, assert_contains, pluck, text, wait_until};
-
-const SECRET: &str = "secret-of-the-hook";
-
-const REJECTED: &str = "what a firewall dislikes";
 
 /// The newest record of each service says whether it is down.
 const DOWN: &str = "SELECT service, count(*) AS value, arg_max(msg, _record) AS summary FROM app GROUP BY ALL \
                     HAVING summary <> 'up'";
 
-/// It accepts messages unless it is told to fail.
-#[derive(Clone)]
-struct Webhook {
-    url: String,
-    accepted: Arc<Mutex<Vec<Value>>>,
-    status: Arc<Mutex<u16>>,
-}
-
-impl Webhook {
-    fn start() -> Webhook {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("http://{}/hooks/{SECRET}", listener.local_addr().unwrap());
-        let hook = Webhook { url, accepted: Arc::default(), status: Arc::new(Mutex::new(200)) };
-        let served = hook.clone();
-        thread::spawn(move || listener.incoming().for_each(|socket| served.respond(&socket.unwrap())));
-        hook
-    }
-
-    fn respond(&self, mut socket: &TcpStream) {
-        let mut request = BufReader::new(socket);
-        let headers = request.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty());
-        let length = headers.filter_map(|line| line.strip_prefix("content-length: ")?.parse().ok()).last();
-        // The server may be killed in the middle of a request.
-        let Ok(message) = serde_json::from_reader::<_, Value>(request.take(length.unwrap_or(0))) else {
-            return;
-        };
-        let status = if message["summary"] == REJECTED { 403 } else { *self.status.lock().unwrap() };
-        if status == 200 {
-            self.accepted.lock().unwrap().push(message);
-        }
-        let head = format!("HTTP/1.1 {status} X\r\nlocation: {}\r\nconnection: close", self.url);
-        drop(write!(socket, "{head}\r\n\r\nno such hook: {}", self.url));
-    }
-
-    fn respond_with(&self, status: u16) {
-        *self.status.lock().unwrap() = status;
-    }
-
-    /// Waits for exactly these next messages, each given by its status and its alert's name.
-    #[track_caller]
-    fn expect(&self, expected: &[&str]) -> Vec<Value> {
-        wait_until(&format!("the webhook gets {expected:?}"), || {
-            self.accepted.lock().unwrap().len() >= expected.len()
-        });
-        let messages = std::mem::take(&mut *self.accepted.lock().unwrap());
-        let heading = |message: &Value| format!("{} {}", text(&message["status"]), text(&message["alert"]));
-        assert_eq!(messages.iter().map(heading).collect::<Vec<_>>(), expected);
-        messages
-    }
-
-    fn rule(&self, name: &str, sql: &str) -> String {
-        format!("[alerts.{name}]\nevery = '1s'\nsql = \"{sql}\"\nwebhook = '{}'\n", self.url)
-    }
-}
-
-fn reload(server: &TestServer, config: &str) {
-    let reloads = || server.log().matches("reloaded the").count();
-    let before = reloads();
-    server.write("loghold.toml", config);
-    server.process().signal(Signal::HUP);
-    wait_until("the configuration is reloaded", || reloads() > before);
-}
-
 /// Starts a server whose stream `app` has the service `cart`, which is up.
 fn start_with(config: &str) -> TestServer {
-    let mut server = TestServer::stopped();
-    server.write("loghold.toml", "");
-    server.restart("--config loghold.toml");
+    let server = TestServer::start_with_empty_config("");
     report(&server, "up");
-    reload(&server, config);
+    server.reload(config);
     server
 }
 
@@ -118,7 +44,7 @@ fn a_webhook_hears_once_that_an_alert_fires_and_once_that_it_is_resolved() {
     assert_contains(text(&fired["text"]), &format!("FIRING: Cart_down\n{quoted}\nhttp://"));
     assert_contains(text(&fired["url"]), "/#/streams/app?sql=SELECT");
 
-    reload(&server, &hook.rule("Cart_down", &format!("{DOWN} LIMIT 5")));
+    server.reload(&hook.rule("Cart_down", &format!("{DOWN} LIMIT 5")));
     report(&server, "still down");
     wait_for_summary(&server, &json!("still down"));
     assert_contains(server.run("status").stdout, "Cart_down service=cart, value 3: still down");
@@ -130,7 +56,7 @@ fn a_webhook_hears_once_that_an_alert_fires_and_once_that_it_is_resolved() {
     server.terminate();
     server.restart("--config loghold.toml");
     hook.expect(&["firing Cart_down"]);
-    reload(&server, "");
+    server.reload("");
     assert_eq!(first_rule(&server), Value::Null);
     hook.expect(&[]);
 }
@@ -146,15 +72,15 @@ fn a_failing_rule_is_an_alert_of_its_own_and_resolves_no_other() {
         ("SELECT count(*) FROM app", "needs another name"),
         ("SELECT 'cart' AS service, repeat('x', 1000) AS summary FROM range(20000)", "too many rows"),
     ] {
-        reload(&server, &hook.rule("down", sql));
+        server.reload(&hook.rule("down", sql));
         assert_contains(text(&hook.expect(&["firing LogholdAlertRuleFailed"])[0]["text"]), error);
         server.wait_conditions(&["alert_rule_failing"]);
         assert_eq!(pluck(&first_rule(&server)["firing"], "labels"), json!([{"service": "cart"}]));
-        reload(&server, &hook.rule("down", DOWN));
+        server.reload(&hook.rule("down", DOWN));
         hook.expect(&["resolved LogholdAlertRuleFailed"]);
         server.assert_healthy();
     }
-    reload(&server, &hook.rule("down", "SELECT value AS n FROM range(101)"));
+    server.reload(&hook.rule("down", "SELECT value AS n FROM range(101)"));
     server.wait_conditions(&["alert_rule_failing"]);
     let firing = pluck(&first_rule(&server)["firing"], "labels");
     assert!(firing[99] == json!({"service": "cart"}) && firing[100].is_null(), "{firing}");
@@ -177,11 +103,11 @@ fn an_alert_that_ends_while_its_webhook_fails_is_delivered_later_and_the_url_sta
     server.wait_conditions(&[]);
 
     let unreachable = hook.rule("down", "SELECT 1 AS value").replace("http://", "https://");
-    reload(&server, &unreachable.replace("127.0.0.1:", "127.0.0.2:"));
+    server.reload(&unreachable.replace("127.0.0.1:", "127.0.0.2:"));
     server.wait_conditions(&["alert_delivery_failing"]);
     shown.extend([server.conditions().to_string(), server.log()]);
     assert!(shown.iter().all(|output| output.contains("down") && !output.contains(SECRET)), "{shown:#?}");
-    reload(&server, &hook.rule("down", "SELECT 1 AS value"));
+    server.reload(&hook.rule("down", "SELECT 1 AS value"));
     hook.expect(&["firing down"]);
 }
 

@@ -3,6 +3,7 @@
 #![expect(clippy::disallowed_methods, reason = "these tests use real files, processes and time")]
 
 mod aggregate_cache;
+mod alert_delivery;
 mod alerts;
 mod auth;
 mod backpressure;
@@ -44,6 +45,7 @@ mod postgres_sql;
 #[cfg(target_os = "linux")]
 mod prompt;
 mod query;
+mod query_filters;
 mod query_limits;
 mod query_queue;
 mod query_spill;
@@ -64,6 +66,7 @@ mod shared_work;
 mod sql;
 mod status;
 mod store_iceberg;
+mod stored_queries;
 mod top_rows;
 mod upgrade;
 mod views;

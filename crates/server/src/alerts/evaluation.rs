@@ -10,7 +10,7 @@ use streams::Streams;
 use tokio::sync::mpsc::Receiver;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::alerts::receivers::now_unix_ms;
+use crate::alerts::outbox::now_unix_ms;
 use crate::alerts::rule::{ALERTS_MAX, Evaluation, Rule};
 use crate::query::{ResultPiece, TablesRead};
 
@@ -107,7 +107,13 @@ fn add_alerts(evaluation: &mut Evaluation, result: &[u8]) -> Result<(), String> 
     let now_ms = now_unix_ms();
     for line in lines {
         let cells: Vec<Option<String>> = serde_json::from_slice(line).map_err(|_| too_many())?;
-        let mut alert = Alert { labels: Labels::new(), value: None, summary: None, since_unix_ms: now_ms };
+        let mut alert = Alert {
+            labels: Labels::new(),
+            value: None,
+            summary: None,
+            since_unix_ms: now_ms,
+            seen_unix_ms: now_ms,
+        };
         for (column, cell) in columns.iter().zip(cells) {
             let Some(text) = cell.filter(|text| !text.is_empty()) else { continue };
             match column.name.to_ascii_lowercase().as_str() {

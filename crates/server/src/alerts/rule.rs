@@ -1,19 +1,22 @@
 //! `Rule`: the state of one alert rule. Its evaluation changes it, and the tasks of its receivers follow it.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use api::health::condition::HealthCondition;
-use api::reports::alerts::{Alert, AlertRuleReport, Labels};
-use cli::config::alerts::AlertRule;
+use api::reports::alerts::{AffectedQuery, Alert, AlertRuleReport, Labels, QueryKind};
+use cli::config::alerts::{AlertRule, SecretUrl};
 use host::locked;
 use quantity::milliseconds;
+use sealer::Pin;
 use streams::Streams;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
-use crate::alerts::receivers::{Key, Outbox, Receivers};
+use crate::alerts::client::{DeliveryError, Receivers};
+use crate::alerts::outbox::{Key, Outbox, now_unix_ms, rfc3339};
+use crate::alerts::pacing::Pacer;
 use crate::auth::permissions::{Permissions, Scope};
-use crate::query::TablesRead;
+use crate::query::{ColumnsRead, TablesRead};
 
 /// The most alerts that one rule has firing.
 pub(super) const ALERTS_MAX: usize = 100;
@@ -21,10 +24,11 @@ pub(super) const ALERTS_MAX: usize = 100;
 #[derive(Debug)]
 pub(super) struct Rule {
     state: Mutex<State>,
-    /// Each wakes one task.
+    pub(super) pacer: Arc<Pacer>,
+    /// These wake the tasks.
     pub(super) evaluation_due: Notify,
     pub(super) webhook_due: Notify,
-    pub(super) alertmanager_due: Notify,
+    pub(super) alertmanagers_due: watch::Sender<()>,
 }
 
 #[derive(Debug)]
@@ -39,7 +43,20 @@ pub(super) struct State {
     stream: Option<String>,
     evaluated_unix_ms: Option<u64>,
     pub(super) webhook: Outbox,
-    pub(super) alertmanager: Outbox,
+    pub(super) peers: Vec<Peer>,
+    /// What the last complete evaluation has read.
+    columns: ColumnsRead,
+    /// How a pin has changed the query's result since. The rule fails until the next reload.
+    schema_change: Option<String>,
+}
+
+/// One Alertmanager.
+#[derive(Debug)]
+pub(super) struct Peer {
+    pub(super) url: SecretUrl,
+    pub(super) outbox: Outbox,
+    /// When the configuration has lost it. It then gets only the resolution of its alerts.
+    pub(super) retired_unix_ms: Option<u64>,
 }
 
 /// What one run of the query has found.
@@ -53,8 +70,8 @@ pub(super) struct Evaluation {
 }
 
 impl Rule {
-    pub(super) fn new(config: &AlertRule, receivers: &Receivers) -> Rule {
-        let state = State {
+    pub(super) fn new(config: &AlertRule, receivers: &Receivers, pacer: Arc<Pacer>) -> Rule {
+        let mut state = State {
             config: config.clone(),
             receivers: receivers.clone(),
             firing: BTreeMap::new(),
@@ -62,10 +79,19 @@ impl Rule {
             stream: None,
             evaluated_unix_ms: None,
             webhook: Outbox::default(),
-            alertmanager: Outbox::default(),
+            peers: Vec::new(),
+            columns: ColumnsRead::default(),
+            schema_change: None,
         };
-        let [evaluation_due, webhook_due, alertmanager_due] = Default::default();
-        Rule { state: Mutex::new(state), evaluation_due, webhook_due, alertmanager_due }
+        state.update_peers();
+        let [evaluation_due, webhook_due] = Default::default();
+        Rule {
+            state: Mutex::new(state),
+            pacer,
+            evaluation_due,
+            webhook_due,
+            alertmanagers_due: watch::Sender::new(()),
+        }
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
@@ -79,22 +105,51 @@ impl Rule {
         if previous.webhook != config.webhook {
             state.webhook.start_again(config.webhook.is_some());
         }
-        if previous.alertmanager != config.alertmanager {
-            state.alertmanager.start_again(config.alertmanager.is_some());
-        }
+        state.update_peers();
         if previous.sql != config.sql {
             state.tables = TablesRead::default();
         }
-        if previous != *config {
+        // A change that the rule has not reported yet outlasts a reload of the same query.
+        let had_schema_change = state.schema_change.take().is_some();
+        if had_schema_change || previous.sql != config.sql {
+            state.columns = ColumnsRead::default();
+        }
+        if previous != *config || had_schema_change {
             self.evaluation_due.notify_one();
             self.publish(&mut state);
         }
     }
 
+    /// Resolves the alerts of a removed rule in its Alertmanagers, which would otherwise keep them for three intervals.
+    pub(super) fn retire(&self) {
+        let mut state = self.state();
+        state.config.alertmanagers.clear();
+        state.update_peers();
+        self.alertmanagers_due.send_replace(());
+    }
+
+    /// Returns what a pin would do to the rule.
+    pub(super) fn affected_by(&self, table: &str, pin: &Pin) -> Option<AffectedQuery> {
+        let state = self.state();
+        let effect = state.columns.effect_of(table, pin)?;
+        Some(AffectedQuery { kind: QueryKind::AlertRule, name: state.config.name.clone(), effect })
+    }
+
     /// Only a complete result resolves alerts. A failure is an alert of its own.
     pub(super) fn update(&self, evaluation: Evaluation, now_ms: u64) {
-        let Evaluation { alerts, error, tables, stream } = evaluation;
+        let Evaluation { mut alerts, error, mut tables, stream } = evaluation;
+        let columns = std::mem::take(&mut tables.columns);
         let mut state = self.state();
+        if state.schema_change.is_none() {
+            let advice = "rewrite the rule if necessary, and reload the configuration";
+            state.schema_change =
+                state.columns.change_until(&columns).map(|change| format!("{change}; {advice}"));
+        }
+        let error = state.schema_change.clone().or(error);
+        for alert in alerts.values_mut() {
+            alert.seen_unix_ms = now_ms;
+        }
+
         state.evaluated_unix_ms = Some(now_ms);
         state.stream = stream.or_else(|| state.stream.take());
         if let Some(error) = error {
@@ -102,11 +157,17 @@ impl Rule {
                 let has_older_alerts = state.firing.keys().any(|key| *key != Key::Failure);
                 state.tables = if has_older_alerts { TablesRead::default() } else { tables };
             }
-            let failure =
-                Alert { labels: Labels::new(), value: None, summary: Some(error), since_unix_ms: now_ms };
+            let failure = Alert {
+                labels: Labels::new(),
+                value: None,
+                summary: Some(error),
+                since_unix_ms: now_ms,
+                seen_unix_ms: now_ms,
+            };
             state.fire(Key::Failure, failure);
         } else {
             state.tables = tables;
+            state.columns = columns;
             state.firing.retain(|key, _| matches!(key, Key::Row(labels) if alerts.contains_key(labels)));
         }
         for (labels, alert) in alerts {
@@ -119,11 +180,11 @@ impl Rule {
         if state.config.webhook.is_some() {
             state.webhook.follow(&state.firing);
         }
-        if state.config.alertmanager.is_some() {
-            state.alertmanager.follow(&state.firing);
+        for peer in state.peers.iter_mut().filter(|peer| peer.retired_unix_ms.is_none()) {
+            peer.outbox.follow(&state.firing);
         }
         self.webhook_due.notify_one();
-        self.alertmanager_due.notify_one();
+        self.alertmanagers_due.send_replace(());
     }
 
     /// The scope `monitor` shows conditions, so they do not quote a query's error, which may have values of its tables.
@@ -136,17 +197,16 @@ impl Rule {
                 "alert_rule_failing",
                 format!("the alert rule {name} fails"),
                 "`loghold status` lists the rules with their errors. A rule fails until its tables exist; \
-                 if it is wrong, correct it and reload the service.",
+                 if it is wrong, or a pin has changed its columns, correct it and reload the service.",
             ));
         }
-        for (receiver, outbox) in [("webhook", &state.webhook), ("Alertmanager", &state.alertmanager)] {
-            conditions.extend(outbox.error.as_ref().map(|error| {
-                HealthCondition::new(
-                    "alert_delivery_failing",
-                    format!("the alert rule {name} cannot notify its {receiver}: {error}"),
-                    "Check the receiver and its URL. Notifications are retried automatically.",
-                )
-            }));
+        for (receiver, error) in state.delivery_errors() {
+            conditions.push(HealthCondition::new(
+                "alert_delivery_failing",
+                format!("the alert rule {name} cannot notify its {receiver}: {}", error.reason),
+                "Check the receiver, its URL and the rule's format: `loghold alert test NAME` prints the receiver's \
+                 response. Notifications are retried automatically.",
+            ));
         }
         conditions
     }
@@ -171,18 +231,77 @@ impl Rule {
             evaluated_unix_ms: state.evaluated_unix_ms,
             error,
             firing: rows.map(|(_, alert)| alert.clone()).collect(),
+            // A response may quote any earlier message.
+            delivery_errors: (state.delivery_errors().into_iter())
+                .map(|(name, error)| {
+                    format!(
+                        "{name}: {}",
+                        if may_read_all { error.description() } else { error.reason.clone() }
+                    )
+                })
+                .collect(),
         })
     }
 }
 
 impl State {
-    /// Returns the address at which the web UI runs the rule's query.
-    pub(super) fn link(&self) -> Option<String> {
+    pub(super) fn peer_mut(&mut self, url: &SecretUrl) -> Option<&mut Peer> {
+        self.peers.iter_mut().find(|peer| peer.url == *url)
+    }
+
+    /// Its URL is a secret, so one of several peers is known by its position.
+    pub(super) fn name_of_peer(&self, url: &SecretUrl) -> String {
+        match self.config.alertmanagers.iter().position(|other| other == url) {
+            Some(index) if self.config.alertmanagers.len() > 1 => format!("Alertmanager {}", index + 1),
+            _ => "Alertmanager".to_owned(),
+        }
+    }
+
+    /// Makes the peers those of the configuration. A corrected URL gets what the wrong one has missed. The old one gets no
+    /// resolutions, because it may be another address of the same Alertmanager.
+    fn update_peers(&mut self) {
+        let urls = &self.config.alertmanagers;
+        if urls.is_empty() {
+            for peer in &mut self.peers {
+                peer.retired_unix_ms.get_or_insert_with(now_unix_ms);
+                peer.outbox.follow(&BTreeMap::new());
+                // The request that announces an alert may be under way.
+                peer.outbox.entries.values_mut().for_each(|entry| entry.is_announced = true);
+            }
+            return;
+        }
+
+        let mut missed = Outbox::default();
+        for replaced in self.peers.extract_if(.., |peer| !urls.contains(&peer.url)) {
+            missed = replaced.outbox;
+        }
+        missed.start_again(true);
+        for url in urls {
+            match self.peers.iter_mut().find(|peer| peer.url == *url) {
+                Some(peer) => peer.retired_unix_ms = None,
+                None => {
+                    self.peers.push(Peer { url: url.clone(), outbox: missed.clone(), retired_unix_ms: None });
+                }
+            }
+        }
+    }
+
+    fn delivery_errors(&self) -> Vec<(String, &DeliveryError)> {
+        let peers = self.peers.iter().filter(|peer| peer.retired_unix_ms.is_none());
+        let outboxes = peers.map(|peer| (self.name_of_peer(&peer.url), &peer.outbox));
+        let outboxes = [("webhook".to_owned(), &self.webhook)].into_iter().chain(outboxes);
+        outboxes.filter_map(|(name, outbox)| Some((name, outbox.error.as_ref()?))).collect()
+    }
+
+    /// Returns the address at which the web UI runs the rule's query as it was when it has last returned an alert.
+    pub(super) fn link(&self, alert: &Alert) -> Option<String> {
         let page = self.receivers.page_url.as_ref()?;
         let Some(stream) = &self.stream else { return Some(format!("{page}/")) };
         let sql: String = url::form_urlencoded::byte_serialize(self.config.sql.as_bytes()).collect();
         // Chat programs would take the asterisks for markup.
-        Some(format!("{page}/#/streams/{stream}?sql={}", sql.replace('*', "%2A")))
+        let sql = sql.replace('*', "%2A");
+        // The time is rounded up, so that it includes the newest row.
+        Some(format!("{page}/#/streams/{stream}?sql={sql}&at={}", rfc3339(alert.seen_unix_ms + 1)))
     }
 
     fn fire(&mut self, key: Key, alert: Alert) {

@@ -4,15 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use reqwest::StatusCode;
-use serde_json::{Value, json};
-use tokio::time::sleep;
+use tokio::time::{sleep, sleep_until};
 
-use crate::alerts::receivers::{Entry, Key, Outbox, rfc3339};
-use crate::alerts::rule::{Rule, State};
-
-/// Chat services limit the length of a message. Discord's is the lowest, with 2,000 characters.
-const QUOTED_CHARS_MAX: usize = 600;
-const LINK_BYTES_MAX: usize = 1000;
+use crate::alerts::message::{Message, Status, target};
+use crate::alerts::outbox::{Entry, Key, Outbox, RETRY_DELAY_MAX, RETRY_DELAY_MIN};
+use crate::alerts::rule::Rule;
 
 /// A receiver may reject one message and accept the others, so a round goes on after a few rejections.
 const ROUND_REJECTIONS_MAX: usize = 3;
@@ -32,30 +28,55 @@ async fn deliver(rule: &Rule) -> Option<Duration> {
     let mut rejected = Vec::new();
     let mut error = None;
     while rejected.len() < ROUND_REJECTIONS_MAX {
-        let (key, as_firing, body, url, receivers, generation) = {
+        let Some(url) = rule.state().config.webhook.clone().map(|url| url.0) else { break };
+        if next_pending(&rule.state().webhook, &rejected).is_none() {
+            break;
+        }
+        if let Some(pause) = rule.pacer.blocked_for(&url) {
+            if error.is_some() {
+                break;
+            }
+            // The URL may be corrected meanwhile.
+            return Some(pause.min(RETRY_DELAY_MAX));
+        }
+        sleep_until(rule.pacer.reserve(&url)).await;
+
+        let (key, as_firing, body, format, receivers, generation) = {
             let state = rule.state();
-            let is_pending = |(key, entry): &(&Key, &Entry)| {
-                !(entry.is_firing && entry.is_announced || rejected.contains(*key))
+            let is_same_url = state.config.webhook.as_ref().is_some_and(|current| current.0 == url);
+            if !is_same_url || rule.pacer.blocked_for(&url).is_some() {
+                continue;
+            }
+            let Some((key, Entry { alert, is_announced, .. })) = next_pending(&state.webhook, &rejected)
+            else {
+                break;
             };
-            let pending = state.webhook.entries.iter().filter(is_pending);
-            let next = pending.min_by_key(|(_, entry)| (entry.rejections, entry.alert.since_unix_ms));
-            let (Some((key, entry)), Some(url)) = (next, &state.config.webhook) else { break };
-            let as_firing = !entry.is_announced;
-            let body = message(&state, key, entry, as_firing);
-            (key.clone(), as_firing, body, url.0.clone(), state.receivers.clone(), state.webhook.generation)
+            let status = if *is_announced { Status::Resolved } else { Status::Firing };
+            let message = Message { rule: &state.config.name, key, alert, status, link: state.link(alert) };
+            let format = state.config.format;
+            (
+                key.clone(),
+                !is_announced,
+                message.body(format),
+                format,
+                state.receivers.clone(),
+                state.webhook.generation,
+            )
         };
 
-        let result = receivers.post(&url, &body).await;
+        let result = receivers.post(&target(url.clone(), format), &body).await;
+        if let Some(pause) = result.as_ref().err().and_then(|failure| failure.retry_after) {
+            rule.pacer.block(&url, pause);
+        }
         let outbox = &mut rule.state().webhook;
         match result {
             _ if outbox.generation != generation => return None,
             Ok(()) => outbox.acknowledge(&key, as_firing),
             Err(failure) => {
-                error = Some(failure.reason);
-                let Some(status) = failure.status.filter(|status| *status != StatusCode::TOO_MANY_REQUESTS)
-                else {
-                    break;
-                };
+                let status = failure.status.filter(|status| *status != StatusCode::TOO_MANY_REQUESTS);
+                let status = status.filter(|_| failure.retry_after.is_none());
+                error = Some(failure);
+                let Some(status) = status else { break };
                 note_rejection(outbox, &key, status);
                 rejected.push(key);
             }
@@ -64,7 +85,22 @@ async fn deliver(rule: &Rule) -> Option<Duration> {
 
     let mut state = rule.state();
     let name = state.config.name.clone();
-    state.webhook.finish_round(&name, error)
+    let backoff = state.webhook.finish_round(&name, error.clone())?;
+    Some(
+        error
+            .and_then(|failure| failure.retry_after)
+            .map_or(backoff, |pause| pause.clamp(RETRY_DELAY_MIN, RETRY_DELAY_MAX)),
+    )
+}
+
+fn next_pending<'a>(outbox: &'a Outbox, rejected: &[Key]) -> Option<(&'a Key, &'a Entry)> {
+    let is_pending =
+        |(key, entry): &(&Key, &Entry)| !(entry.is_firing && entry.is_announced || rejected.contains(*key));
+    outbox
+        .entries
+        .iter()
+        .filter(is_pending)
+        .min_by_key(|(_, entry)| (entry.rejections, entry.alert.since_unix_ms))
 }
 
 /// Gives up on an alert that has ended, if the receiver keeps rejecting the message itself.
@@ -80,52 +116,4 @@ fn note_rejection(outbox: &mut Outbox, key: &Key, status: StatusCode) {
         );
         outbox.entries.remove(key);
     }
-}
-
-fn message(state: &State, key: &Key, Entry { alert, .. }: &Entry, is_firing: bool) -> Value {
-    let name = &state.config.name;
-    let heading = match (key, is_firing) {
-        (Key::Row(_), true) => format!("FIRING: {name}"),
-        (Key::Row(_), false) => format!("RESOLVED: {name}"),
-        (Key::Failure, true) => format!("FIRING: the alert rule {name} fails"),
-        (Key::Failure, false) => format!("The alert rule {name} works again. Its error was"),
-    };
-    let link = state.link();
-    let shown_link = link.clone().filter(|link| is_firing && link.len() <= LINK_BYTES_MAX);
-    let lines: Vec<String> =
-        [Some(heading), quoted(&alert.description()), shown_link].into_iter().flatten().collect();
-    json!({
-        "status": if is_firing { "firing" } else { "resolved" },
-        "text": lines.join("\n"),
-        "alert": key.alert_name(name),
-        "rule": name,
-        "labels": alert.labels,
-        "value": alert.value,
-        "summary": alert.summary,
-        "since": rfc3339(alert.since_unix_ms),
-        "url": link,
-    })
-}
-
-/// Returns log text as one code span, in which it has no markup. Slack reads mentions and links in angle brackets even
-/// there, unless they are entities, and others read `@name`, which a zero-width space breaks.
-fn quoted(text: &str) -> Option<String> {
-    let mut span = String::new();
-    for (count, character) in text.chars().enumerate() {
-        if count >= QUOTED_CHARS_MAX || span.len() >= 2 * QUOTED_CHARS_MAX {
-            span.push('…');
-            break;
-        }
-        match character {
-            '&' => span.push_str("&amp;"),
-            '<' => span.push_str("&lt;"),
-            '>' => span.push_str("&gt;"),
-            '@' => span.push_str("@\u{200b}"),
-            '`' => span.push('\''),
-            '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => span.push(' '),
-            _ if character.is_control() => span.push(' '),
-            _ => span.push(character),
-        }
-    }
-    (!span.trim().is_empty()).then(|| format!("`{}`", span.trim()))
 }

@@ -57,6 +57,7 @@ pub(crate) fn read() -> CommandResult<ServerConfig> {
         s3: arguments.s3,
         s3_advertised: arguments.s3_advertised,
         advertised_host: arguments.advertise,
+        external_url: arguments.external_url,
         kafka: KafkaConfig {
             listener,
             advertised: arguments.kafka_advertised,

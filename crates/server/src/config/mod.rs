@@ -48,6 +48,8 @@ pub(crate) struct ServerConfig {
     pub(crate) s3_advertised: Option<Url>,
     /// The host at which other servers reach this one.
     pub(crate) advertised_host: Option<String>,
+    /// The URL at which people reach the HTTP port through a proxy.
+    pub(crate) external_url: Option<Url>,
     pub(crate) kafka: KafkaConfig,
     /// The address of the `PostgreSQL` port.
     pub(crate) postgres: Option<SocketAddr>,
@@ -278,6 +280,9 @@ impl ServerConfig {
 
     /// Returns the URL at which people reach the HTTP port that listens on `address`, as far as the server knows.
     pub(crate) fn page_url(&self, address: SocketAddr) -> String {
+        if let Some(url) = &self.external_url {
+            return url.as_str().trim_end_matches('/').to_owned();
+        }
         let authority = match &self.advertised_host {
             Some(host) => format!("{host}:{}", address.port()),
             None if address.ip().is_unspecified() => format!("{}:{}", location::hostname(), address.port()),

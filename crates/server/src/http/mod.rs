@@ -6,6 +6,7 @@
 //! - Backpressure is in `body` and `intake` (request memory), `streams::record_stream` (response memory) and `state` (concurrency
 //!   limits).
 
+mod alerts;
 pub(crate) mod chunks;
 pub(crate) mod ingest;
 pub(crate) mod monitor;

@@ -166,6 +166,6 @@ fn parse_query(body: &[u8], format: Format) -> Result<(Query, RowFilters), Probl
 fn parse_as_of(text: &str) -> Result<DateTime<Utc>, Problem> {
     let time = DateTime::parse_from_rfc3339(text).ok().map(|time| time.to_utc());
     time.filter(|time| (1970..2262).contains(&time.year())).ok_or_else(|| {
-        Problem::invalid("as_of must be a time since 1970 in RFC 3339, such as 2026-03-01T09:30:00Z")
+        Problem::invalid("as_of must be a time from 1970 to 2261 in RFC 3339, such as 2026-03-01T09:30:00Z")
     })
 }

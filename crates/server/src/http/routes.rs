@@ -14,7 +14,7 @@ use crate::http::response::{EVENT_STREAM, JSON, NDJSON, OPEN_METRICS, PROMETHEUS
 use crate::http::routing::parameters::NoParams;
 use crate::http::routing::route::{Route, RouteSpec};
 use crate::http::streams::{columns, drop_column, erasure, index, log, settings};
-use crate::http::{query, streams, views};
+use crate::http::{alerts, query, streams, views};
 
 const LOG_APPEND_SUMMARY: &str = "Append the body as one record. With `application/x-ndjson`, each line is \
     a record; with `application/x-loghold-records`, records are length-prefixed (4 bytes, little-endian). \
@@ -177,6 +177,13 @@ fn stream_routes() -> Vec<Route> {
             .consumes("text/plain")
             .produces(&[NDJSON, JSON, CSV, ARROW, PARQUET])
             .allow_partial_access(),
+        RouteSpec::new(
+            Method::POST,
+            "/v1/alerts/{name}/test",
+            Some(Administer),
+            "Send a test message for an alert rule",
+        )
+        .async_handler(alerts::test),
         get("/v1/streams/{stream}", "One stream, with its columns and its consumers")
             .async_handler(streams::show),
         administer(Method::DELETE, "/v1/streams/{stream}", "Delete a stream with its log and its table")

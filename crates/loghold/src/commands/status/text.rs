@@ -104,6 +104,7 @@ fn alert_lines(rule: &AlertRuleReport) -> Vec<(&'static str, String)> {
     };
     let every = show_duration(Duration::from_millis(rule.every_ms));
     let mut lines = vec![("alert", format!("{}, every {every}: {state}", rule.name))];
+    lines.extend(rule.delivery_errors.iter().map(|error| ("delivery", format!("{}: {error}", rule.name))));
     for alert in rule.firing.iter().take(FIRING_SHOWN_MAX) {
         let description = alert.description();
         let first_line = description.lines().next().unwrap_or_default();

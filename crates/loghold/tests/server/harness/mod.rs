@@ -21,6 +21,7 @@ pub(crate) mod procfs;
 mod proxy;
 pub(crate) mod samples;
 pub(crate) mod schemas;
+pub(crate) mod webhook;
 
 pub(crate) use command::Process;
 pub(crate) use files::file_name;

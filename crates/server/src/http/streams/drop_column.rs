@@ -11,6 +11,7 @@ use crate::http::otlp_schema::schema_notes;
 use crate::http::response::{Json, Problem};
 use crate::http::routing::context::RequestContext;
 use crate::http::routing::parameters::{BoolParam, is_on};
+use crate::http::streams::affected::Readers;
 
 const BEYOND_REACH: [&str; 4] = [
     "records that are not valid JSON or could not be decoded, and strings that no pin splits into fields",
@@ -33,9 +34,11 @@ pub(crate) struct DropParams {
 }
 
 pub(crate) async fn drop_column(
-    RequestContext { api, stream, .. }: RequestContext,
+    call: RequestContext,
     DropParams { column, purge_log, yes, dry_run }: DropParams,
 ) -> Result<Json<DropReport>, Problem> {
+    let readers = Readers::of(&call);
+    let RequestContext { api, stream, .. } = call;
     let name = stream.unwrap_or_default();
     let stream = api.streams().get(&name)?;
     let mut table = stream.snapshot().await?;
@@ -55,12 +58,14 @@ pub(crate) async fn drop_column(
             problem.hint("check the name; for a key without a column, drop it first, and then purge the log")
         );
     }
+    let affected = readers.affected_by(&pin).await;
     if !is_on(dry_run.as_ref()) {
         if !is_on(yes.as_ref()) {
             let detail = format!("this would permanently remove the values of {path} from {name}");
             return Err(Problem::new("unconfirmed", detail).hint("add yes=true to confirm"));
         }
         api.streams().change(Target::Name(&name), pin).await?;
+        readers.evaluate_rules(&affected);
         if purges_log {
             api.streams().change(Target::Name(&name), PurgeLog).await?;
         }
@@ -79,5 +84,6 @@ pub(crate) async fn drop_column(
         files_stay_ms: milliseconds(settings.maintenance.grace.saturating_mul(2)),
         beyond_reach: effect.unreached.into_iter().chain(BEYOND_REACH.map(str::to_owned)).collect(),
         notes: table.shape().map(|schema| schema_notes(schema, &name)).unwrap_or_default(),
+        affected,
     }))
 }

@@ -1,6 +1,7 @@
 //! Handlers that exist only for named streams: listing, schema, row preview, pins (type overrides) and removal.
 //! Handlers shared with the single log are in [`crate::http::streams::log`].
 
+mod affected;
 pub(crate) mod batch_hint;
 pub(crate) mod columns;
 pub(crate) mod drop_column;
@@ -10,6 +11,7 @@ pub(crate) mod log;
 pub(crate) mod record_stream;
 pub(crate) mod settings;
 
+use api::reports::alerts::AffectedQuery;
 use api::reports::protocol::NO_ID;
 use api::reports::settings::SettingReport;
 use api::reports::table::{StreamRow, StreamsReport};
@@ -25,6 +27,7 @@ use crate::http::response::{Json, Problem};
 use crate::http::routing::context::RequestContext;
 use crate::http::routing::parameters::{BoolParam, CountParam, NoParams, is_on};
 use crate::http::state::ApiState;
+use crate::http::streams::affected::Readers;
 use crate::http::streams::erasure::ErasingReport;
 use crate::http::streams::log::LogReport;
 use crate::views;
@@ -76,6 +79,9 @@ pub(crate) struct StreamReport {
     settings: Vec<SettingReport>,
     /// Null unless an erasure is pending.
     erasing: Option<ErasingReport>,
+    /// In the response to a pin, the alert rules and views whose result it has changed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    affected: Vec<AffectedQuery>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -316,6 +322,7 @@ fn describe(
         expire: info.settings.maintenance.expire.iter().map(ToString::to_string).collect(),
         settings: SettingReport::list(&info.settings),
         erasing: erasing.map(ErasingReport::from),
+        affected: Vec::new(),
     }))
 }
 
@@ -326,8 +333,12 @@ pub(crate) async fn pin(
     let name = stream_name(&call);
     let stored = call.api.streams().get(name).map(|stream| stream.requested_pins()).unwrap_or_default();
     let pin = Pin::newest(&column, &kind, &stored).map_err(Problem::invalid)?;
+    let readers = Readers::of(&call);
+    let affected = readers.affected_by(&pin).await;
     call.api.streams().change(Target::Name(name), pin).await?;
-    report(&call.api, name, ShowParams { last_hour: None }).await
+    readers.evaluate_rules(&affected);
+    let Json(stream) = report(&call.api, name, ShowParams { last_hour: None }).await?;
+    Ok(Json(StreamReport { affected, ..stream }))
 }
 
 pub(crate) async fn cancel_pins(call: RequestContext, _: NoParams) -> Result<Json<Cancelled>, Problem> {

@@ -1,48 +1,37 @@
-//! What webhooks and Alertmanager share: the HTTP client, and the alerts that a receiver has yet to hear about.
+//! `Outbox`: the alerts that a webhook or an Alertmanager has yet to hear about.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
 use api::reports::alerts::{Alert, Labels};
 use chrono::{DateTime, SecondsFormat, Utc};
-use cli::process::exit::{CommandError, CommandResult, Exit, root_cause};
 use host::Clock;
-use reqwest::header::CONTENT_TYPE;
-use reqwest::{Client, StatusCode};
-use serde_json::Value;
-use url::Url;
 
-use crate::config::ServerConfig;
-use crate::outbound;
+use crate::alerts::client::DeliveryError;
 
 /// The pause before a retry doubles from the first of these to the second.
-const RETRY_DELAY_MIN: Duration = Duration::from_secs(1);
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
+pub(super) const RETRY_DELAY_MIN: Duration = Duration::from_secs(1);
+pub(super) const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
 
 /// While a receiver is down, it misses the oldest resolved alerts of a rule beyond this number.
-const RESOLVED_MAX: usize = 1000;
-
-#[derive(Clone, Debug)]
-pub(crate) struct Receivers {
-    client: Client,
-    /// The address of the web UI, without a slash at its end.
-    pub(super) page_url: Option<String>,
-}
+pub(super) const RESOLVED_MAX: usize = 1000;
 
 /// Identifies an alert within its rule.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Key {
     /// The rule itself fails.
     Failure,
+    /// A test message, which is in no outbox.
+    Test,
     Row(Labels),
 }
 
 /// The alerts that are firing, and the resolved ones that a receiver has not acknowledged.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Outbox {
     pub(super) entries: BTreeMap<Key, Entry>,
     /// Why the last delivery failed.
-    pub(super) error: Option<String>,
+    pub(super) error: Option<DeliveryError>,
     failures: u32,
     /// Grows with each new URL, so that a response from the old one does not count.
     pub(super) generation: u64,
@@ -58,35 +47,12 @@ pub(super) struct Entry {
     pub(super) rejections: u32,
 }
 
-#[derive(Debug)]
-pub(super) struct DeliveryError {
-    pub(super) reason: String,
-    /// `None` without a response.
-    pub(super) status: Option<StatusCode>,
-}
-
 impl Key {
     pub(super) fn alert_name<'a>(&self, rule: &'a str) -> &'a str {
-        if *self == Key::Failure { "LogholdAlertRuleFailed" } else { rule }
-    }
-}
-
-impl Receivers {
-    pub(crate) fn new(config: &ServerConfig, page_url: Option<String>) -> CommandResult<Receivers> {
-        let failed =
-            |cause| CommandError::new(Exit::Error, format!("preparing the requests of alerts: {cause}"));
-        Ok(Receivers { client: outbound::client(config).map_err(failed)?, page_url })
-    }
-
-    /// An error has neither the URL nor the response's body, which may repeat it.
-    pub(super) async fn post(&self, url: &Url, body: &Value) -> Result<(), DeliveryError> {
-        let request = self.client.post(url.clone()).header(CONTENT_TYPE, "application/json");
-        match request.body(body.to_string()).send().await.map(|response| response.status()) {
-            Ok(status) if status.is_success() => Ok(()),
-            Ok(status) => {
-                Err(DeliveryError { reason: format!("it responds with {status}"), status: Some(status) })
-            }
-            Err(error) => Err(DeliveryError { reason: root_cause(&error.without_url()), status: None }),
+        match self {
+            Key::Failure => "LogholdAlertRuleFailed",
+            Key::Test => "LogholdAlertTest",
+            Key::Row(_) => rule,
         }
     }
 }
@@ -135,8 +101,9 @@ impl Outbox {
     }
 
     /// Notes how a round of deliveries has ended, and returns the pause before its retry.
-    pub(super) fn finish_round(&mut self, rule: &str, error: Option<String>) -> Option<Duration> {
-        if let Some(reason) = error.as_ref().filter(|_| self.error.is_none()) {
+    pub(super) fn finish_round(&mut self, rule: &str, error: Option<DeliveryError>) -> Option<Duration> {
+        if let Some(reason) = error.as_ref().filter(|_| self.error.is_none()).map(DeliveryError::description)
+        {
             tracing::warn!("the alert rule {rule} cannot notify a receiver, and retries: {reason}");
         }
         self.error = error;

@@ -1,12 +1,26 @@
-//! Warns of what a change of a stream does to the views that read it.
+//! Warns of what a change of a stream does to the views and alert rules that read it.
 
+use api::reports::alerts::{AffectedQuery, QueryKind};
 use api::reports::table::StreamsReport;
 use cli::process::exit::Exit;
-use cli::terminal::output::print_message;
+use cli::terminal::output::{escape_control, print_message};
 use streams::table_of;
 
 use crate::client::ApiClient;
 use crate::query::query_rows;
+
+/// Names each stored query whose result a pin or a drop changes.
+pub(crate) fn warn_of_affected(affected: &[AffectedQuery]) {
+    for AffectedQuery { kind, name, effect } in affected {
+        let (kind, next) = match kind {
+            QueryKind::AlertRule => {
+                ("alert rule", "it counts as failing until you reload the server's configuration")
+            }
+            QueryKind::View => ("view", "`loghold view create --replace` replaces it"),
+        };
+        print_message(&escape_control(&format!("warning: this changes the {kind} {name}: {effect}; {next}")));
+    }
+}
 
 /// Names each view of the stream that fails after a change.
 pub(crate) async fn warn_of_broken_views(client: &ApiClient, stream: &str) {

@@ -1,0 +1,94 @@
+//! What a pin or a drop does to the alert rules and views that read its column.
+
+use serde_json::json;
+
+use crate::harness::webhook::Webhook;
+use crate::harness::{TestServer, assert_contains, pluck, text, wait_until};
+use crate::views::create;
+
+const LINE: &str = r#"10.0.0.1 - - [01/Mar/2026:09:30:00 +0000] "GET /pay HTTP/1.1" 500 12 "-" "curl""#;
+
+/// Returns what a warning says between two phrases.
+#[track_caller]
+fn between<'w>(warning: &'w str, before: &str, after: &str) -> &'w str {
+    warning.split_once(before).and_then(|(_, rest)| rest.split_once(after)).expect(warning).0
+}
+
+#[test]
+fn a_rule_on_lines_fails_after_a_parsing_pin_until_it_is_reloaded_with_the_rewrite() {
+    let (server, hook) = (TestServer::start_with_empty_config(""), Webhook::start());
+    server.write("access.log", format!("{LINE}\n"));
+    server.run("append web access.log");
+    let config = |line: &str| {
+        hook.rule(
+            "errors",
+            &format!("SELECT count(*) AS value FROM web WHERE {line} LIKE '%500%' HAVING value > 0"),
+        ) + &hook.rule("none", "SELECT count(*) AS value FROM web HAVING value = 0")
+    };
+    server.reload(&config("_text"));
+    hook.expect(&["firing errors"]);
+
+    let warning = server.run("stream pin web _text 'fields(access_log)'").stderr;
+    assert!(warning.contains("the alert rule errors") && !warning.contains("rule none"), "{warning}");
+    assert_contains(
+        text(&hook.expect(&["firing LogholdAlertRuleFailed"])[0]["text"]),
+        "the schema of web has changed",
+    );
+    let evaluated =
+        || server.get("/v1/overview").expect(200).json()["alerts"][0]["evaluated_unix_ms"].as_u64();
+    let first = evaluated();
+    wait_until("the rule has run again", || evaluated() > first);
+    server.wait_conditions(&["alert_rule_failing"]);
+
+    server.reload(&config(between(&warning, "write ", " instead")));
+    hook.expect(&["resolved LogholdAlertRuleFailed"]);
+    server.assert_healthy();
+    assert_eq!(
+        pluck(&server.get("/v1/overview").expect(200).json()["alerts"][0]["firing"], "value"),
+        json!(["1"])
+    );
+}
+
+#[test]
+fn a_rule_that_reads_a_dropped_column_through_a_view_is_not_resolved() {
+    let (server, hook) = (TestServer::start_with_empty_config(""), Webhook::start());
+    server.append("app", r#"{"user":{"name":"ann","mail":"a@b"},"n":1}"#);
+    create(&server, "whole", "SELECT * FROM app");
+    server.reload(&hook.rule("mail", "SELECT n FROM whole WHERE to_json(whole.user) LIKE '%a@b%'"));
+    hook.expect(&["firing mail"]);
+    let warning = server.run("stream drop-column app user.mail --yes").stderr;
+    assert_contains(&warning, "the alert rule mail: user.mail is dropped");
+    assert_contains(&warning, "the view whole: user.mail is dropped");
+    hook.expect(&["firing LogholdAlertRuleFailed"]);
+}
+
+#[test]
+fn each_rewrite_gives_a_view_its_earlier_result() {
+    let server = TestServer::start("");
+    server.append("t", r#"{"Code":7,"req":{"line":"a=1 b=2"},"other":1}"#);
+    create(&server, "untouched", "SELECT other FROM t");
+    for (column, pin, end) in [("code", "Code text", "; `"), ("req.line", "req.line 'fields(logfmt)'", "; `")]
+    {
+        create(&server, "v", &format!("SELECT {column} AS x FROM t"));
+        let before = server.rows("FROM v");
+        let warning = server.run(&format!("stream pin t {pin}")).stderr;
+        assert!(warning.contains("changes the view v:") && !warning.contains("untouched"), "{warning}");
+        assert_ne!(server.rows("FROM v"), before);
+        assert_eq!(
+            server.rows(&format!("SELECT {} AS x FROM t", between(&warning, ", write ", end))),
+            before
+        );
+    }
+}
+
+#[test]
+fn a_token_learns_no_name_of_a_view_that_it_may_not_see() {
+    let mut server = TestServer::start("");
+    server.append_numbers("app", [1]);
+    server.append_numbers("salaries", [1]);
+    create(&server, "joined", "SELECT app.n FROM app, salaries");
+    server.write("tokens", "token-of-the-owner read=app administer=app\n");
+    server.restart("--http-token tokens");
+    let pinned = server.request("PUT", "/v1/streams/app/pins?column=n&type=text").token("token-of-the-owner");
+    assert_eq!(pluck(&pinned.expect(200).json()["affected"], "name"), json!(["(hidden)"]));
+}
