@@ -28,13 +28,13 @@ pub(crate) fn authenticate(
     }
 
     let host = header(headers, HOST).unwrap_or_default();
-    let origin = header(headers, ORIGIN).and_then(|origin| origin.split_once("://"));
     // To detect a cross-origin request, prefer `Sec-Fetch-Site` to comparing `Origin` with `Host`: browsers send it
     // even without `Origin`, and it is unaffected by a proxy that rewrites `Host`.
     let is_cross_origin = match header(headers, "sec-fetch-site") {
         Some("same-origin") => false,
         Some("none") | None => {
-            headers.contains_key(ORIGIN) && origin.is_none_or(|(_, origin)| origin != host)
+            headers.contains_key(ORIGIN)
+                && !is_allowed_origin(header(headers, ORIGIN).unwrap_or_default(), host)
         }
         // Cross-site navigation to a public path is allowed, so that links to the UI work. Its files contain no data.
         Some(_) => !(is_public && header(headers, "sec-fetch-mode") == Some("navigate")),
@@ -55,6 +55,12 @@ pub(crate) fn authenticate(
         None if is_public => Ok(Arc::default()),
         None => Err(Problem::new("no_token", "send the token as `Authorization: Bearer TOKEN`")),
     }
+}
+
+/// Returns whether a web page from `origin` may send requests to `host`. Under DNS rebinding the two are equal, so that
+/// attack is stopped by the token, or by the check of `Host` on a server without tokens.
+fn is_allowed_origin(origin: &str, host: &str) -> bool {
+    origin.split_once("://").is_some_and(|(_, authority)| authority == host)
 }
 
 #[cfg(test)]
