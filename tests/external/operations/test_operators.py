@@ -119,7 +119,7 @@ def test_it_is_as_it_describes_itself_whatever_is_asked(served, place, dice):
     odd = ["", "blocks", "25", "-1", "1.5", "10..20", "20..10", "ready", "mine", "18446744073709551616", "ü\0\n", "../..", "a" * 5000, "0x" + "1" * 64]
     for path, methods in description["paths"].items():
         for method, operation in methods.items():
-            kinds = {status: answer["content"] for status, answer in operation["responses"].items()}
+            kinds = {status: answer.get("content", {}) for status, answer in operation["responses"].items()}
             for _ in range(1 if "event-stream" in str(kinds) else 40):
                 # A response with `follow` has no end.
                 known = [one for one in operation["parameters"] if one["name"] != "follow"]

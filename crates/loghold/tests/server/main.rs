@@ -29,6 +29,7 @@ mod load_columns;
 mod load_completeness;
 mod load_options;
 mod log_files;
+mod mcp;
 mod mistakes;
 mod multiline;
 mod oracle;

@@ -1,4 +1,4 @@
-//! The HTTP API: ingestion (native, OTLP, Elasticsearch), SQL, stream administration, the Schema Registry, the data
+//! The HTTP API: ingestion (native, OTLP, Elasticsearch), SQL, MCP, stream administration, the Schema Registry, the data
 //! manager, metrics, health probes, and the web UI.
 //!
 //! - Authentication is in `authentication`. Authorization is in `route` (the scope of each route) and `context` (the
@@ -8,6 +8,7 @@
 
 pub(crate) mod chunks;
 pub(crate) mod ingest;
+mod mcp;
 pub(crate) mod monitor;
 mod otlp_schema;
 mod query;

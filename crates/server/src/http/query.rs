@@ -86,7 +86,7 @@ pub(super) async fn run_query(
     Ok(streaming_response(content_type, Body::from_stream(stream::iter([Ok(first)]).chain(rest))))
 }
 
-async fn next_frame(frames: &mut Receiver<ResultPiece>) -> ResultPiece {
+pub(super) async fn next_frame(frames: &mut Receiver<ResultPiece>) -> ResultPiece {
     frames
         .recv()
         .await

@@ -14,7 +14,7 @@ use crate::http::response::{EVENT_STREAM, JSON, NDJSON, OPEN_METRICS, PROMETHEUS
 use crate::http::routing::parameters::NoParams;
 use crate::http::routing::route::{Route, RouteSpec};
 use crate::http::streams::{columns, drop_column, erasure, index, log, settings};
-use crate::http::{query, streams, views};
+use crate::http::{mcp, query, streams, views};
 
 const LOG_APPEND_SUMMARY: &str = "Append the body as one record. With `application/x-ndjson`, each line is \
     a record; with `application/x-loghold-records`, records are length-prefixed (4 bytes, little-endian). \
@@ -30,6 +30,9 @@ const PROTOBUF: &str = "application/x-protobuf";
 
 const QUERY_SUMMARY: &str = "Run a SQL query. The body is the SQL, or a JSON object with `sql` and \
     `parameters`. `Accept` selects the result format";
+
+const MCP_SUMMARY: &str = "The Model Context Protocol over Streamable HTTP, with read-only tools that list \
+    tables, describe them and run SQL. The body is a JSON-RPC message";
 
 const DECLARE_SUMMARY: &str = "Look up columns, declare new ones, or widen those that are not pinned";
 
@@ -176,6 +179,11 @@ fn stream_routes() -> Vec<Route> {
             .async_handler(query::run_query)
             .consumes("text/plain")
             .produces(&[NDJSON, JSON, CSV, ARROW, PARQUET])
+            .allow_partial_access(),
+        RouteSpec::new(Method::POST, mcp::PATH, Some(Read), MCP_SUMMARY)
+            .async_handler(mcp::handle)
+            .consumes(JSON)
+            .produces(&[JSON])
             .allow_partial_access(),
         get("/v1/streams/{stream}", "One stream, with its columns and its consumers")
             .async_handler(streams::show),

@@ -24,7 +24,7 @@ pub(crate) mod schemas;
 
 pub(crate) use command::Process;
 pub(crate) use files::file_name;
-pub(crate) use http::read_response;
+pub(crate) use http::{Request, read_response};
 pub(crate) use proxy::Proxy;
 
 /// Ends a test that hangs. It is no performance bound, so it is far above what a busy machine needs.

@@ -6,6 +6,7 @@ use schemars::SchemaGenerator;
 use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
 
+use crate::http::mcp;
 use crate::http::response::protocol::otlp_signal;
 use crate::http::response::{JSON, Problem};
 use crate::http::routing::route::Route;
@@ -37,35 +38,39 @@ pub(crate) fn document(routes: &[Route]) -> Value {
 
 fn operation(route: &Route, schemas: &mut SchemaGenerator) -> Value {
     let is_otlp = otlp_signal(route.path).is_some();
+    let is_mcp = route.path == mcp::PATH;
     let contents: Map<String, Value> = match (route.schema)(schemas) {
         Some(schema) => Map::from_iter([(JSON.to_owned(), json!({ "schema": schema }))]),
         None => route
             .response_types
             .iter()
             .map(|media_type| {
-                let json_type = if *media_type == JSON && is_otlp { "object" } else { "string" };
+                let json_type = if *media_type == JSON && (is_otlp || is_mcp) { "object" } else { "string" };
                 ((*media_type).to_owned(), json!({ "schema": { "type": json_type } }))
             })
             .collect(),
     };
 
-    // OTLP defines its own error body, in the encoding of the request.
-    let problem = if is_otlp {
-        contents.clone().into()
-    } else {
-        json!({ "application/problem+json": { "schema": schemas.subschema_for::<Problem>() } })
-    };
-    let responses = json!({
-        route.status.as_str(): { "description": route.summary, "content": contents },
-        "default": { "description": "The reason for the failure", "content": problem },
-    });
+    // OTLP defines its own error body, in the encoding of the request. MCP has JSON-RPC errors besides ours.
+    let mut errors = if is_otlp || is_mcp { contents.clone() } else { Map::new() };
+    if !is_otlp {
+        let problem = json!({ "schema": schemas.subschema_for::<Problem>() });
+        errors.insert("application/problem+json".to_owned(), problem);
+    }
+    let mut responses = BTreeMap::from([
+        (route.status.as_str(), json!({ "description": route.summary, "content": contents })),
+        ("default", json!({ "description": "The reason for the failure", "content": errors })),
+    ]);
+    if is_mcp {
+        responses.insert("202", json!({ "description": "The notification is accepted" }));
+    }
 
     let parameters: Vec<Value> =
         route.parameters.schemas.iter().map(|(name, schema)| parameter(route, name, schema)).collect();
     let mut operation = BTreeMap::from([
         ("summary", json!(route.summary)),
         ("parameters", json!(parameters)),
-        ("responses", responses),
+        ("responses", json!(responses)),
     ]);
     if let Some(scope) = route.scope {
         operation.insert("security", json!([{}, { "token": [scope.name()] }]));
