@@ -11,6 +11,8 @@ import signal
 import subprocess
 import threading
 import time
+import typing
+from collections.abc import Callable
 
 RUN_SECONDS_MAX = 90
 WAIT_SECONDS_MAX = 30
@@ -34,7 +36,7 @@ def repetitions(short, whole):
     return whole if "LOGHOLD_PROVE" in os.environ else short
 
 
-def until(condition, what, seconds=WAIT_SECONDS_MAX):
+def until(condition: Callable[[], typing.Any], what: object, seconds: float = WAIT_SECONDS_MAX) -> typing.Any:
     """Waits for a condition in another process that gives no event. Fails if it takes too long."""
     pause = threading.Event()
     first = time.monotonic()
