@@ -82,7 +82,7 @@ async def see_no_other_stream(client: Client) -> None:
         assert (await output(client, "query", sql=f"FROM information_schema.{catalog}"))["rows"]
 
     assert "did you mean orders?" in await error(client, "query", sql="FROM orderz")
-    for name in ("salarie", "payrol", "default.salarie", "nothing"):
+    for name in ("salarie", "payrol", "default.salarie", "other.salarie", "nothing"):
         for text in (await error(client, "describe_table", table=name), await error(client, "query", sql=f"FROM {name}")):
             assert not any(word in text for word in HIDDEN), text
     assert "employee" not in await error(client, "query", sql="SELECT employe FROM orders")

@@ -4,7 +4,7 @@
 //! A disconnect drops the handler, which cancels its query.
 
 mod message;
-mod rows;
+mod result;
 mod tools;
 
 use axum::body::Body;

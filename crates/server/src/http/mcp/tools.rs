@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::auth::permissions::Permissions;
-use crate::http::mcp::rows::{Limits, Rows};
+use crate::http::mcp::result::{Limits, QueryResult};
 use crate::http::response::Problem;
 use crate::query::QueryTables;
 use crate::state::{Reloadable, ServerState};
@@ -139,7 +139,8 @@ impl Tool {
 
 impl Caller<'_> {
     async fn list_tables(&self) -> Result<String, QueryError> {
-        let Rows { rows, is_truncated, .. } = self.run("SHOW TABLES".to_owned(), RESULT_LIMITS).await?;
+        let QueryResult { rows, is_truncated, .. } =
+            self.run("SHOW TABLES".to_owned(), RESULT_LIMITS).await?;
         let truncated =
             is_truncated.then(|| "there are more tables: query information_schema.tables".to_owned());
         Ok(output(truncated, json!({ "tables": rows.concat() })))
@@ -158,7 +159,7 @@ impl Caller<'_> {
         let sql = format!("SELECT * FROM {table} {order} LIMIT {}", SAMPLED_LIMITS.rows);
         // The columns are useful even if the rows cannot be read, as when a view times out.
         Ok(match self.run(sql, SAMPLED_LIMITS).await {
-            Ok(sampled) => description(&sampled, None),
+            Ok(result) => description(&result, None),
             Err(error) => {
                 let reason = error_text(QueryError { place: None, ..error });
                 description(&schema, Some(format!("there are no samples: {reason}")))
@@ -167,20 +168,20 @@ impl Caller<'_> {
     }
 
     async fn query(&self, sql: String) -> Result<String, QueryError> {
-        let rows = self.run(sql, RESULT_LIMITS).await?;
-        let truncated = rows.is_truncated.then(|| {
+        let result = self.run(sql, RESULT_LIMITS).await?;
+        let truncated = result.is_truncated.then(|| {
             format!(
                 "only the first {} rows are shown, because a result is limited to {} rows and {} KiB: aggregate, \
                  filter, select fewer columns, or shorten values with left(…)",
-                rows.rows.len(),
+                result.rows.len(),
                 RESULT_LIMITS.rows,
                 RESULT_LIMITS.bytes >> 10
             )
         });
-        Ok(output(truncated, rows))
+        Ok(output(truncated, result))
     }
 
-    async fn run(&self, sql: String, limits: Limits) -> Result<Rows, QueryError> {
+    async fn run(&self, sql: String, limits: Limits) -> Result<QueryResult, QueryError> {
         let Caller { server, reloadable, permissions } = *self;
         let tables = QueryTables::new(
             &server.streams,
@@ -189,17 +190,17 @@ impl Caller<'_> {
             Arc::clone(permissions),
         );
         let query = Query { sql, protocol: Protocol::Http { parameters: None, format: Format::Cells } };
-        Rows::collect(server.queries.start(query, tables, server.shutdown_signal()), limits).await
+        QueryResult::collect(server.queries.start(query, tables, server.shutdown_signal()), limits).await
     }
 }
 
 /// Lists as many columns as fit into a result, each with its first distinct values.
-fn description(sampled: &Rows, mut truncated: Option<String>) -> String {
+fn description(result: &QueryResult, mut truncated: Option<String>) -> String {
     let mut columns = Vec::new();
     let mut bytes = 0;
-    for (index, column) in sampled.columns.iter().enumerate() {
+    for (index, column) in result.columns.iter().enumerate() {
         let mut samples = Vec::new();
-        for value in sampled.rows.iter().filter_map(|row| row.get(index)?.as_deref()) {
+        for value in result.rows.iter().filter_map(|row| row.get(index)?.as_deref()) {
             let sample = shortened(value, SAMPLE_CHARS_MAX);
             if samples.len() < SAMPLES_PER_COLUMN_MAX && !samples.contains(&sample) {
                 samples.push(sample);
@@ -209,14 +210,14 @@ fn description(sampled: &Rows, mut truncated: Option<String>) -> String {
         let column = json!({ "name": column.name, "type": column.kind, "samples": samples });
         bytes += column.to_string().len() + 1;
         if bytes > RESULT_LIMITS.bytes {
-            let count = sampled.columns.len();
+            let count = result.columns.len();
             truncated =
                 Some(format!("only {index} of {count} columns are shown: query information_schema.columns"));
             break;
         }
         columns.push(column);
     }
-    if sampled.is_truncated && sampled.rows.is_empty() {
+    if result.is_truncated && result.rows.is_empty() {
         truncated
             .get_or_insert_with(|| "there are no samples, because the first row is too large".to_owned());
     }

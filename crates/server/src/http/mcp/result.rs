@@ -1,4 +1,4 @@
-//! `Rows`: the start of a query's result. Every value is a string, so a client's JSON parser cannot round an integer.
+//! `QueryResult`: the start of a query's result. Every value is a string, so that no client rounds an integer.
 
 use query_wire::{QueryError, QueryErrorKind, ResultColumn};
 use serde::Serialize;
@@ -15,19 +15,19 @@ pub(super) struct Limits {
 }
 
 #[derive(Serialize)]
-pub(super) struct Rows {
+pub(super) struct QueryResult {
     pub(super) columns: Vec<ResultColumn>,
     pub(super) rows: Vec<Vec<Option<String>>>,
     #[serde(skip)]
     pub(super) is_truncated: bool,
 }
 
-impl Rows {
+impl QueryResult {
     /// Reads a result in the format `Cells`. Cancels its query as soon as it exceeds a limit.
     pub(super) async fn collect(
         mut pieces: Receiver<ResultPiece>,
         limits: Limits,
-    ) -> Result<Rows, QueryError> {
+    ) -> Result<QueryResult, QueryError> {
         let mut result = Vec::new();
         let mut lines = 0;
         // The first line has the columns.
@@ -38,11 +38,11 @@ impl Rows {
             lines += piece.split(|byte| *byte == b'\n').count() - 1;
             result.extend(piece.iter().take(limits.bytes + 1 - result.len()));
         }
-        Rows::parse(&result, limits)
+        QueryResult::parse(&result, limits)
     }
 
     /// Keeps the complete lines that are within the limits.
-    fn parse(result: &[u8], limits: Limits) -> Result<Rows, QueryError> {
+    fn parse(result: &[u8], limits: Limits) -> Result<QueryResult, QueryError> {
         let kept = result.get(..limits.bytes).unwrap_or(result);
         let mut lines = kept.split_inclusive(|byte| *byte == b'\n').filter(|line| line.ends_with(b"\n"));
         let Some(header) = lines.next() else {
@@ -56,6 +56,6 @@ impl Rows {
         let columns = serde_json::from_slice(header).map_err(malformed)?;
         let rows = lines.by_ref().take(limits.rows).map(serde_json::from_slice);
         let rows = rows.collect::<Result<_, _>>().map_err(malformed)?;
-        Ok(Rows { columns, rows, is_truncated: result.len() > limits.bytes || lines.next().is_some() })
+        Ok(QueryResult { columns, rows, is_truncated: result.len() > limits.bytes || lines.next().is_some() })
     }
 }
