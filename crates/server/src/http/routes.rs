@@ -9,7 +9,7 @@ use crate::http::chunks::hold;
 use crate::http::ingest::elasticsearch::{documents, probes as elastic};
 use crate::http::ingest::{append, otlp, sources};
 use crate::http::monitor::{metrics, overview, probes};
-use crate::http::response::protocol::GRPC;
+use crate::http::response::protocol::{GRPC, MCP_PATH};
 use crate::http::response::{EVENT_STREAM, JSON, NDJSON, OPEN_METRICS, PROMETHEUS_TEXT};
 use crate::http::routing::parameters::NoParams;
 use crate::http::routing::route::{Route, RouteSpec};
@@ -180,7 +180,7 @@ fn stream_routes() -> Vec<Route> {
             .consumes("text/plain")
             .produces(&[NDJSON, JSON, CSV, ARROW, PARQUET])
             .allow_partial_access(),
-        RouteSpec::new(Method::POST, mcp::PATH, Some(Read), MCP_SUMMARY)
+        RouteSpec::new(Method::POST, MCP_PATH, Some(Read), MCP_SUMMARY)
             .async_handler(mcp::handle)
             .consumes(JSON)
             .produces(&[JSON])

@@ -12,9 +12,8 @@ use hyper::{Request, Response, StatusCode, Version};
 use tokio::sync::watch;
 
 use crate::auth::permissions::Scope;
-use crate::http::mcp;
 use crate::http::monitor::stream_metrics::STANDBY_HELP;
-use crate::http::response::protocol::Protocol;
+use crate::http::response::protocol::{MCP_PATH, Protocol};
 use crate::http::response::unbounded::end_on_shutdown;
 use crate::http::response::{PROMETHEUS_TEXT, Problem, text};
 use crate::http::routing::authentication::authenticate;
@@ -115,7 +114,7 @@ async fn proxy_to_owner(
     {
         request.headers_mut().insert(FORWARDED_FOR, client);
     }
-    let is_read_only = request.method().is_safe() || matches!(request.uri().path(), "/v1/query" | mcp::PATH);
+    let is_read_only = request.method().is_safe() || matches!(request.uri().path(), "/v1/query" | MCP_PATH);
     let effect = if is_read_only { "" } else { ", so the change may or may not have been applied yet" };
     let owner_lost =
         |_| Problem::new("busy", format!("the connection to the owner was lost before it responded{effect}"));

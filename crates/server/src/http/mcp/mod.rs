@@ -1,4 +1,4 @@
-//! `POST /mcp`: a read-only Model Context Protocol server over Streamable HTTP, without sessions or event streams.
+//! `POST /mcp`: a stateless, read-only Model Context Protocol server over Streamable HTTP, with plain JSON responses.
 //!
 //! The router checks `Origin`, `Host` and the token, as for every route, and responds to `GET` and `DELETE` with 405.
 //! A disconnect drops the handler, which cancels its query.
@@ -17,8 +17,6 @@ use crate::http::routing::context::RequestContext;
 use crate::http::routing::intake::read_decompressed;
 use crate::http::routing::parameters::NoParams;
 use crate::limits::reserved_bytes::reserve_for;
-
-pub(super) const PATH: &str = "/mcp";
 
 /// Lower than the limit of `/v1/query`, because the body is parsed into a tree that can be many times larger.
 const BODY_BYTES_MAX: usize = 128 << 10;

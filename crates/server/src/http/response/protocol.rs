@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 use crate::http::response::elastic_client::ElasticClient;
 use crate::http::response::{JSON, Problem, abort_error};
 
+pub(crate) const MCP_PATH: &str = "/mcp";
 pub(crate) const GRPC: &str = "application/grpc";
 pub(crate) const REGISTRY_JSON: &str = "application/vnd.schemaregistry.v1+json";
 pub(crate) const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");

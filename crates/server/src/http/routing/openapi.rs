@@ -6,8 +6,7 @@ use schemars::SchemaGenerator;
 use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
 
-use crate::http::mcp;
-use crate::http::response::protocol::otlp_signal;
+use crate::http::response::protocol::{MCP_PATH, otlp_signal};
 use crate::http::response::{JSON, Problem};
 use crate::http::routing::route::Route;
 
@@ -38,7 +37,7 @@ pub(crate) fn document(routes: &[Route]) -> Value {
 
 fn operation(route: &Route, schemas: &mut SchemaGenerator) -> Value {
     let is_otlp = otlp_signal(route.path).is_some();
-    let is_mcp = route.path == mcp::PATH;
+    let is_mcp = route.path == MCP_PATH;
     let contents: Map<String, Value> = match (route.schema)(schemas) {
         Some(schema) => Map::from_iter([(JSON.to_owned(), json!({ "schema": schema }))]),
         None => route
