@@ -9,12 +9,12 @@ use crate::http::chunks::hold;
 use crate::http::ingest::elasticsearch::{documents, probes as elastic};
 use crate::http::ingest::{append, otlp, sources};
 use crate::http::monitor::{metrics, overview, probes};
-use crate::http::response::protocol::GRPC;
+use crate::http::response::protocol::{GRPC, MCP_PATH};
 use crate::http::response::{EVENT_STREAM, JSON, NDJSON, OPEN_METRICS, PROMETHEUS_TEXT};
 use crate::http::routing::parameters::NoParams;
 use crate::http::routing::route::{Route, RouteSpec};
 use crate::http::streams::{columns, drop_column, erasure, index, log, settings};
-use crate::http::{alerts, query, streams, views};
+use crate::http::{alerts, mcp, query, streams, views};
 
 const LOG_APPEND_SUMMARY: &str = "Append the body as one record. With `application/x-ndjson`, each line is \
     a record; with `application/x-loghold-records`, records are length-prefixed (4 bytes, little-endian). \
@@ -30,6 +30,9 @@ const PROTOBUF: &str = "application/x-protobuf";
 
 const QUERY_SUMMARY: &str = "Run a SQL query. The body is the SQL, or a JSON object with `sql` and \
     `parameters`. `Accept` selects the result format";
+
+const MCP_SUMMARY: &str = "The Model Context Protocol over Streamable HTTP, with read-only tools that list \
+    tables, describe them and run SQL. The body is a JSON-RPC message";
 
 const DECLARE_SUMMARY: &str = "Look up columns, declare new ones, or widen those that are not pinned";
 
@@ -184,6 +187,11 @@ fn stream_routes() -> Vec<Route> {
             "Send a test message for an alert rule",
         )
         .async_handler(alerts::test),
+        RouteSpec::new(Method::POST, MCP_PATH, Some(Read), MCP_SUMMARY)
+            .async_handler(mcp::handle)
+            .consumes(JSON)
+            .produces(&[JSON])
+            .allow_partial_access(),
         get("/v1/streams/{stream}", "One stream, with its columns and its consumers")
             .async_handler(streams::show),
         administer(Method::DELETE, "/v1/streams/{stream}", "Delete a stream with its log and its table")
