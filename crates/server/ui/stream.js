@@ -4,12 +4,13 @@ import { addressWith, navigate, optionsInAddress, streamInAddress } from "./addr
 import { firstRows, get, Refused } from "./api.js";
 import { element, find, put, showTable, write } from "./elements.js";
 import { drawExplorer, forgetExplorer, redrawExplorer } from "./explore/explorer.js";
+import { notesOnUnparsed } from "./explore/fields.js";
 import { closeRecord } from "./explore/record.js";
 import { drawTrace, forgetTrace, redrawTrace } from "./explore/trace.js";
 import { showConsumers } from "./log.js";
 import { plot, plotInWords } from "./plot.js";
 import { command, copyable, forReading, forSending, showSnippets } from "./snippets.js";
-import { recordsByMinute } from "./sql.js";
+import { pathOf, recordsByMinute } from "./sql.js";
 import { unsealed } from "./streams.js";
 import { bytes, counted, number, rate, sentence } from "./words.js";
 
@@ -212,9 +213,13 @@ async function drawHour(stream, { began_unix_ms: beganMs, unix_ms: nowMs }) {
 }
 
 /** @param {import("./api.js").Stream} stream */
-function drawColumns({ name, columns, notes, erasing, rows: left, next }) {
+function drawColumns(stream) {
+  const { name, columns, notes, erasing, rows: left, next } = stream;
+  const unparsedNotes = notesOnUnparsed(stream);
   const rows = columns.map((column) => {
     const remarks = [
+      column.name.includes("[]") && `the first item is ${pathOf(column.name)} in SQL`,
+      unparsedNotes.get(column.name),
       column.is_pinned && "pinned",
       column.is_renamed && `has the key ${column.path}`,
       column.widened_at !== null && `widened at record ${number(column.widened_at)}`,

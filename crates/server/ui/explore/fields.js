@@ -112,9 +112,24 @@ export function originalsOf({ pins, columns }, fields) {
       ? [{ parent, original: { ...exact, role: /** @type {const} */ ("original") } }]
       : [];
   });
+  const sql = "decode_lossy(_raw)";
   /** @type {Field} */
-  const line = { name: "_raw.text", sql: "decode_lossy(_raw)", kind: "text", path: ["_raw", "text"], role: "original" };
+  const line = { name: sql, sql, kind: "text", path: ["_raw", "text"], key: "_raw.text", role: "original" };
   return paths.includes("_text") ? [...strings, { parent: "", original: line }] : strings;
+}
+
+/**
+ * Returns a note for each column such as `_text`, by its name, that says where SQL finds the strings which it lacks.
+ * @param {import("../api.js").Stream} stream
+ */
+export function notesOnUnparsed(stream) {
+  const originals = originalsOf(stream, fieldsOfStream(stream, [{ name: "_exact", type: "json" }]));
+  return new Map(
+    originals.map(({ parent, original }) => [
+      parent ? `${parent}._text` : "_text",
+      `NULL in parsed rows, whose text is ${sqlName(original)}`,
+    ]),
+  );
 }
 
 /**
@@ -163,6 +178,14 @@ export function pathText(path) {
  */
 export function labelOf(path) {
   return path.map((step, at) => (typeof step === "number" ? `[${step}]` : at ? `.${step}` : step)).join("");
+}
+
+/**
+ * Returns what SQL calls a field. A key inside JSON has a name only in the search syntax, so that is its expression.
+ * @param {Field} field
+ */
+export function sqlName({ name, sql, kind }) {
+  return kind === "json_value" ? sql.replace(/^\((.*)\)$/s, "$1") : name;
 }
 
 /**

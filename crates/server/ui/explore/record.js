@@ -13,6 +13,7 @@ import { leavesOf } from "./leaves.js";
 import { fixedRange } from "./range.js";
 import { eventTime, isTraceId } from "./roles.js";
 import { traceLink } from "./rows.js";
+import { textOf } from "./text_search.js";
 import { exactText, MINUTE, millisecondsOf } from "./times.js";
 import { showTopValues } from "./top_values.js";
 
@@ -173,7 +174,10 @@ function entry({ path, value, isEmpty }, { fields, search, stream }) {
     ...(canFilter ? filterButtons(field, value, label, stream) : []),
     ...(canFilter && search ? fieldButtons(field, search) : []),
   ];
-  const parts = [element("dt", {}, printable(label)), element("dd", { class: "actions" }, ...actions), shown];
+  // `_raw` has bytes, which the panel shows as text.
+  const sql = field?.name === "_raw" ? textOf(field) : field?.sql;
+  const name = element("dt", { title: sql ? `In SQL: ${sql}` : null }, printable(label));
+  const parts = [name, element("dd", { class: "actions" }, ...actions), shown];
   return element("div", { class: isLong ? "long" : null }, ...parts);
 }
 

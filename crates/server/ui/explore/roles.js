@@ -66,8 +66,11 @@ export function messageFields(fields) {
   ];
 }
 
-/** @param {string} name */
-function isUnparsed(name) {
+/**
+ * Returns whether a column has the strings that no pin has parsed. It is NULL in the other rows.
+ * @param {string} name
+ */
+export function isUnparsed(name) {
   return /(^|\.)_text$/.test(name);
 }
 

@@ -3,10 +3,10 @@
 import { addressWith, navigate } from "../address.js";
 import { element, find, put } from "../elements.js";
 import { decoded, oneLine } from "../words.js";
-import { isComparable, pathText } from "./fields.js";
+import { isComparable, pathText, sqlName } from "./fields.js";
 import { excerpt, highlighted, matcherOf } from "./highlights.js";
 import { isHttpStatus, levelOf, severityFields } from "./levels.js";
-import { isTraceId, messageFields } from "./roles.js";
+import { firstValue, isTraceId, messageFields } from "./roles.js";
 import { clockText, durationText, isConverted, millisecondsOf, UNITS_MS, unitOf } from "./times.js";
 import { showPatterns, showTopValues } from "./top_values.js";
 
@@ -46,14 +46,13 @@ export function drawRows(latest) {
   const roles = search.table
     ? [search.table.time.sources, messages, severities.filter((one) => !isHttpStatus(one))]
     : [];
-  const writers = visible.map((field, at) =>
-    cellWriter(latest, roles.find(([first]) => first === field) ?? [field], kinds[at]),
-  );
+  const sources = visible.map((field) => roles.find(([first]) => first === field) ?? [field]);
+  const writers = sources.map((some, at) => cellWriter(latest, some, kinds[at]));
   const lines = rows.map((row) => {
     const values = severities.map((field) => row[columns.indexOf(field)]);
     return element("tr", { "data-level": levelOf(severities, values) }, ...writers.map((write) => write(row)));
   });
-  const headings = visible.map((field, at) => heading(field, kinds[at], search));
+  const headings = sources.map((some, at) => heading(latest, some, kinds[at]));
   table.classList.toggle("logs", Boolean(message));
   // The body is replaced, but a heading that has the focus stays.
   table.querySelector("tbody")?.remove();
@@ -101,7 +100,7 @@ function cellWriter({ search, columns, rows }, sources, kind) {
   );
   return (row) => {
     const attributes = { class: kind, "data-heading": field.name };
-    const at = indexes.find((index) => row[index]) ?? indexes.find((index) => row[index] !== null) ?? indexes[0];
+    const at = shownIndex(row, indexes) ?? indexes[0];
     const [source, value] = [columns[at], row[at]];
     if (value === null) {
       return element("td", attributes, element("span", { class: "null" }, "null"));
@@ -118,12 +117,22 @@ function cellWriter({ search, columns, rows }, sources, kind) {
       link.tabIndex = -1;
       return element("td", attributes, link);
     }
+    const from = source.role === "level_in_message" ? "the message" : sqlName(source);
     /** @type {import("../elements.js").Attributes} */
     const origin = isOwn
       ? {}
-      : { "data-source": source.name, title: `This row has no ${field.name}. This is from ${source.name}.` };
+      : { "data-source": source.name, title: `This row has no ${field.name}. This is from ${from}.` };
     return element("td", { ...attributes, ...origin }, ...highlighted(text, matcher));
   };
+}
+
+/**
+ * Returns which of a row's values a cell shows, unless all are NULL. An empty string gives way to the next.
+ * @param {(string | null)[]} row
+ * @param {number[]} indexes
+ */
+function shownIndex(row, indexes) {
+  return indexes.find((index) => row[index]) ?? indexes.find((index) => row[index] !== null);
 }
 
 /**
@@ -144,19 +153,41 @@ function readable({ name, kind }, value, hasFractions, roundsDurations) {
 }
 
 /**
- * @param {Field} field
+ * Names a column after the sources that its cells show, so that the name selects the same values in SQL. The columns of
+ * the time and the level are too narrow for several names, so their cells from other sources are marked instead.
+ * @param {Shown} shown
+ * @param {Field[]} sources
  * @param {string} kind
- * @param {import("./search.js").Search} search
  */
-function heading(field, kind, { matches, sort, table: view }) {
+function columnLabel({ columns, rows }, sources, kind) {
+  const indexes = sources.map((source) => columns.indexOf(source));
+  const usedIndexes = new Set(rows.map((row) => shownIndex(row, indexes)));
+  const used = sources.filter((_, at) => usedIndexes.has(indexes[at]));
+  if (kind !== "message" || used.length === 0) {
+    return sqlName(sources[0]);
+  }
+  return used.length === 1 ? sqlName(used[0]) : `coalesce(${used.map(sqlName).join(", ")})`;
+}
+
+/**
+ * @param {Shown} shown
+ * @param {Field[]} sources The first is the column's own field.
+ * @param {string} kind
+ */
+function heading(shown, sources, kind) {
+  const [field] = sources;
+  const { matches, sort, table: view } = shown.search;
+  const label = oneLine(columnLabel(shown, sources, kind));
+  const inSql = `In SQL: ${kind === "severity" ? field.sql : firstValue(sources)}`;
+
   const direction = sort?.field.name === field.name ? (sort.isDescending ? "descending" : "ascending") : null;
   const canSort = matches !== null && view?.range !== null;
   const name = canSort
-    ? element("button", { type: "button", "data-action": "sort", title: "Sort" }, field.name)
-    : field.name;
+    ? element("button", { type: "button", "data-action": "sort", title: `Sort. ${inSql}` }, label)
+    : label;
   const [action, title] =
     kind === "message" ? ["patterns", "Most frequent patterns"] : ["values", "Most frequent values"];
-  const values = { type: "button", "data-action": action, "aria-label": `${title} of ${field.name}`, title };
+  const values = { type: "button", "data-action": action, "aria-label": `${title} of ${label}`, title };
   const more = matches !== null && isComparable(field) ? [element("button", values, "≡")] : [];
   return element("th", { scope: "col", class: kind, "aria-sort": direction }, name, ...more);
 }

@@ -4,7 +4,7 @@ import { quoted, splitAtLimit, tableOf } from "../sql.js";
 import { fieldNamed, isTemporal } from "./fields.js";
 import { severityFields } from "./levels.js";
 import { misdatedConditions, rangeConditions, rangeOf } from "./range.js";
-import { defaultColumns, eventTime, messageFields, withComputed } from "./roles.js";
+import { defaultColumns, eventTime, isUnparsed, messageFields, withComputed } from "./roles.js";
 import { translate } from "./terms.js";
 import { scopeOf } from "./text_search.js";
 
@@ -58,7 +58,8 @@ export function tableSearch(stream, columns, options, defaultRange) {
   const record = fields.filter(({ name }) => name === "_record");
   const selected = distinct([...shown, ...time.sources, ...messages, ...severityFields(fields), ...record]);
   // A cell may show the value of another column, which a download then needs too.
-  const exported = distinct([...shown, ...(shown.includes(messages[0]) ? messages.filter(({ role }) => !role) : [])]);
+  const fallbacks = messages.filter(({ role }) => !role || isUnparsed(messages[0].name));
+  const exported = distinct([...shown, ...(shown.includes(messages[0]) ? fallbacks : [])]);
   const { conditions, notes, words } = translate(options.get("q") ?? "", fields, scopeOf(stream, fields));
   const from = `FROM ${tableOf(stream)}`;
   const around = options.get("around");
@@ -75,7 +76,9 @@ export function tableSearch(stream, columns, options, defaultRange) {
   const sort = sortOf(options, fields) ?? { field: time, isDescending: true };
   // `_appended_at` rises with `_record`, in whose order the files are read without a sort.
   const isByRecord = ["_appended_at", "_record"].includes(sort.field.name);
-  const keys = isByRecord ? [] : sortKeys(sort.field.name === time.name ? time : sort.field);
+  // The columns of the time and of the message are sorted by what their cells show.
+  const message = sort.field === messages[0] ? fields.find(({ role }) => role === "message") : undefined;
+  const keys = isByRecord ? [] : sortKeys(sort.field.name === time.name ? time : (message ?? sort.field));
   const order = orderBy([...keys, "_record"], sort.isDescending);
   return {
     sql: `${selectList(selected)}\n${matches}\n${order} LIMIT ${options.has("more") ? MORE_ROWS : ROWS}`,

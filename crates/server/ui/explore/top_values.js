@@ -3,6 +3,7 @@
 import { explain, firstRows } from "../api.js";
 import { element, find, write } from "../elements.js";
 import { counted, number, oneLine } from "../words.js";
+import { sqlName } from "./fields.js";
 import { filterButtons } from "./filter_buttons.js";
 import { firstValue, patternSql, withComputed } from "./roles.js";
 import { exactText, isConverted, shortClockText } from "./times.js";
@@ -22,7 +23,7 @@ let running = new AbortController();
  * @param {import("./fields.js").Field} field
  */
 export function showTopValues({ matches }, field) {
-  return show(`Most frequent values of ${field.name}`, "values", async (signal) => {
+  return show(`Most frequent values of ${oneLine(sqlName(field))}`, "values", async (signal) => {
     const values = `(SELECT ${field.items ? `unnest(${field.sql})` : field.sql} AS value ${matches})`;
     const sql = `SELECT value, count(*) AS n FROM ${values} GROUP BY value ORDER BY n DESC, value LIMIT ${VALUES_MAX + 1}`;
     const top = await firstRows(sql, VALUES_MAX, signal);
