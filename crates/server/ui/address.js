@@ -13,10 +13,15 @@ export function optionsInAddress() {
   return new URLSearchParams(location.hash.replace(/^[^?]*/, ""));
 }
 
+/** Returns the time as of which the stream in the address is shown, in RFC 3339, or null for the present. */
+export function asOfInAddress() {
+  return (streamInAddress() && optionsInAddress().get("at")) || null;
+}
+
 /** Returns the search and the time range, which also apply to another stream. The terms of a typed query do not. */
 export function carriedOptions() {
   const options = optionsInAddress();
-  const names = options.has("sql") ? ["range", "from", "to", "zone"] : ["q", "range", "from", "to", "zone"];
+  const names = ["range", "from", "to", "at", "zone", ...(options.has("sql") ? [] : ["q"])];
   return new URLSearchParams([...options].filter(([name]) => names.includes(name)));
 }
 

@@ -195,7 +195,7 @@ async function drawHour(stream, { began_unix_ms: beganMs, unix_ms: nowMs }) {
   let lacking = "";
   if (earlier.of !== of && first * MINUTE_MS < beganMs) {
     const sql = recordsByMinute(stream, first * MINUTE_MS, beganMs);
-    const rows = await firstRows(sql, count, AbortSignal.timeout(MINUTE_MS)).then(
+    const rows = await firstRows(sql, count, AbortSignal.timeout(MINUTE_MS), null).then(
       ({ rows }) => rows,
       () => null,
     );

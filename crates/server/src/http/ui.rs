@@ -39,6 +39,7 @@ const FILES: &[(&str, &[u8])] = embedded![
     "streams.js",
     "verdict.js",
     "words.js",
+    "explore/as_of.js",
     "explore/canvas.js",
     "explore/chart.js",
     "explore/comparisons.js",

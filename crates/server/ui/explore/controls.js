@@ -2,6 +2,7 @@
 
 import { navigate } from "../address.js";
 import { element, find, put } from "../elements.js";
+import { viewTimeMs } from "./as_of.js";
 import { isTemporal, pathText } from "./fields.js";
 import { fixedRange, namedRange } from "./range.js";
 import { chooseZone, HOUR, isConverted, parseClockText, shortClockText, showsLocalTime } from "./times.js";
@@ -76,7 +77,7 @@ for (const bound of [from, to]) {
 }
 ranges.addEventListener("change", () => {
   const lengthMs = view?.range?.type === "recent" ? view.range.lengthMs : HOUR;
-  const nowMs = Math.ceil(Date.now() / 1000) * 1000;
+  const nowMs = Math.ceil(viewTimeMs(Date.now()) / 1000) * 1000;
   navigate(ranges.value === "fixed" ? fixedRange(nowMs - lengthMs, nowMs) : namedRange(ranges.value));
 });
 find("#zoom-out").addEventListener("click", () => {

@@ -1,9 +1,10 @@
 // The tab with the rows of a stream. It runs the search in the address, and again while the live tail is on.
 
-import { addressOf, navigate, optionsInAddress } from "../address.js";
+import { addressOf, asOfInAddress, navigate, optionsInAddress } from "../address.js";
 import { explain } from "../api.js";
 import { find, write } from "../elements.js";
 import { readsOnly } from "../sql.js";
+import { fetchNowMs, seenAtMs, showLink, viewTimeMs } from "./as_of.js";
 import { drawChart } from "./chart.js";
 import { drawControls, drawOptions, typedTerms } from "./controls.js";
 import { editedSql, pointAt, showSql } from "./editor.js";
@@ -34,6 +35,7 @@ const REST_FACTOR = 3;
  * @property {number} restsUntil
  * @property {boolean} isLocal Whether the results are drawn in local time.
  * @property {import("./results.js").Results | null} results
+ * @property {number} [seenMs] The server's time when the results were read.
  * @property {boolean} [isOutdated] Whether the results are those of an earlier search.
  */
 
@@ -155,7 +157,8 @@ async function run(current, cause) {
  * @param {AbortSignal} signal
  */
 async function load(current, options, cause, signal) {
-  const { stream, nowMs } = current;
+  const { stream } = current;
+  const nowMs = viewTimeMs(current.nowMs);
   const isTyped = options.has("sql");
   const search = isTyped
     ? await prepareTypedSearch(stream, options, signal)
@@ -165,6 +168,8 @@ async function load(current, options, cause, signal) {
   }
   drawControls(search);
   drawLive();
+
+  const startedMs = await fetchNowMs(signal);
   const [rows, histogram] = [fetchRows(stream, search, signal), fetchHistogram(stream, search, nowMs, signal)];
   // If the rows fail, nothing else awaits the histogram.
   histogram.catch(() => {});
@@ -176,6 +181,7 @@ async function load(current, options, cause, signal) {
   }
   results.histogram = current.isOutdated ? null : (current.results?.histogram ?? null);
   results.misdated = current.isOutdated ? null : (current.results?.misdated ?? null);
+  current.seenMs = seenAtMs(results, startedMs);
   showRows(current, results);
   results.histogram = await histogram;
   drawHistogram(results.histogram);
@@ -256,7 +262,7 @@ function drawOpenRow({ stream, results }) {
     showResultRow(
       results,
       index,
-      record && addressOf(stream.name, { q: `_record=${record}`, range: "all", row: record }),
+      record && addressOf(stream.name, { q: `_record=${record}`, range: "all", row: record, at: asOfInAddress() }),
     );
   } else {
     closeRecord();
@@ -298,6 +304,11 @@ find("#terms").addEventListener("keydown", (event) => {
 });
 find("#patterns").addEventListener("click", () => state?.results && showPatterns(state.results));
 find("#switch").addEventListener("click", () => state && showOtherStreams(state.defaultRange));
+find("#copy-link").addEventListener("click", () => {
+  if (state) {
+    showLink(state.isOutdated ? state.nowMs : (state.seenMs ?? state.nowMs), state.defaultRange);
+  }
+});
 find("#sql").addEventListener("keydown", (event) => {
   if (event.key === "Enter" && (event.ctrlKey || event.metaKey)) {
     event.preventDefault();

@@ -1,6 +1,6 @@
 // The buttons that keep or exclude the rows with a value.
 
-import { addressOf, navigate, optionsInAddress } from "../address.js";
+import { addressOf, asOfInAddress, navigate, optionsInAddress } from "../address.js";
 import { button } from "../elements.js";
 import { isComparable } from "./fields.js";
 import { termFor, withTerm } from "./tokens.js";
@@ -25,7 +25,7 @@ export function filterButtons(field, value, subject, stream = null) {
       // Closing the record lets the live tail go on.
       navigate({ q: withTerm(optionsInAddress().get("q") ?? "", term), row: null });
     } else {
-      location.assign(addressOf(stream, { q: term }));
+      location.assign(addressOf(stream, { q: term, at: asOfInAddress() }));
     }
   };
   return [

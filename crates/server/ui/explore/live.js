@@ -1,6 +1,6 @@
 // Live tail: whether the rows may be refreshed now, and the button that says so.
 
-import { navigate, optionsInAddress } from "../address.js";
+import { asOfInAddress, navigate, optionsInAddress } from "../address.js";
 import { find, write } from "../elements.js";
 import { discardEdit, editedSql } from "./editor.js";
 import { namedRange } from "./range.js";
@@ -12,6 +12,7 @@ export function pauseReason() {
   const selection = getSelection();
   /** @type {[boolean, string][]} */
   const reasons = [
+    [asOfInAddress() !== null, "Paused at a fixed time"],
     [options.get("live") === "0", "Paused"],
     // A typed query may be expensive.
     [isTyped && options.get("live") !== "1", "Paused for your own SQL"],
@@ -45,7 +46,7 @@ export function toggleLive() {
   discardEdit();
   getSelection()?.removeAllRanges();
   find("#rows").scrollTop = 0;
-  navigate({ ...range, live: isTyped ? "1" : null, row: null });
+  navigate({ ...range, at: null, live: isTyped ? "1" : null, row: null });
 }
 
 find("#rows").addEventListener("scroll", drawLive);

@@ -1,6 +1,6 @@
 // The panel with the whole values of one row.
 
-import { addressOf, addressWith, navigate } from "../address.js";
+import { addressOf, addressWith, asOfInAddress, navigate } from "../address.js";
 import { explain, firstRows } from "../api.js";
 import { button, element, find, write } from "../elements.js";
 import { copyButton } from "../snippets.js";
@@ -55,7 +55,7 @@ export async function showRecord(stream, record, search) {
   running.abort();
   running = new AbortController();
   const { signal } = running;
-  const key = `${stream.name} ${record}`;
+  const key = `${stream.name} ${record} ${asOfInAddress()}`;
   const title = `Record ${record} of ${stream.name}`;
   if (loaded.key !== key) {
     draw(title, [], [], "Loading…");
@@ -73,7 +73,8 @@ export async function showRecord(stream, record, search) {
   }
   const { leaves, fields } = loaded;
   if (leaves.length === 0) {
-    draw(title, [], [], "The table has no such record. It may have expired or been erased.");
+    const later = asOfInAddress() === null ? "" : ", or it was appended later";
+    draw(title, [], [], `The table has no such record. It may have expired or been erased${later}.`);
     return;
   }
 
@@ -81,7 +82,7 @@ export async function showRecord(stream, record, search) {
   const link = (text, changes) => {
     const href = search
       ? addressWith({ ...changes, q: null, row: null, trace: null })
-      : addressOf(stream.name, changes);
+      : addressOf(stream.name, { ...changes, at: asOfInAddress() });
     return element("a", { href }, text);
   };
   const { sources } = search?.table?.time ?? eventTime(fields);

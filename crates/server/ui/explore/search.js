@@ -34,7 +34,7 @@ export const [ROWS, MORE_ROWS] = [200, 1000];
 export const NEIGHBOURS = 50;
 
 /** The options that change what is queried. The others only change how it is shown. */
-const QUERY_OPTIONS = ["q", "range", "from", "to", "time", "sort", "order", "column", "sql", "around", "more"];
+const QUERY_OPTIONS = ["q", "range", "from", "to", "at", "time", "sort", "order", "column", "sql", "around", "more"];
 
 /** @param {URLSearchParams} options */
 export function searchKey(options) {

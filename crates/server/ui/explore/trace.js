@@ -1,6 +1,6 @@
 // The tab with one trace, as a waterfall of its spans and their log lines.
 
-import { addressWith, navigate, optionsInAddress } from "../address.js";
+import { addressWith, asOfInAddress, navigate, optionsInAddress } from "../address.js";
 import { explain } from "../api.js";
 import { button, element, find, write } from "../elements.js";
 import { counted } from "../words.js";
@@ -22,7 +22,7 @@ const SERVICE_COLOURS = 8;
 
 let running = new AbortController();
 
-/** @type {{ id: string, trace: import("./trace_data.js").Trace | null } | null} */
+/** @type {{ id: string, asOf: string | null, trace: import("./trace_data.js").Trace | null } | null} */
 let current = null;
 
 export function forgetTrace() {
@@ -38,13 +38,14 @@ export function forgetTrace() {
  */
 export async function drawTrace(stream, listing) {
   const id = optionsInAddress().get("trace") ?? "";
-  if (current?.id === id) {
+  const asOf = asOfInAddress();
+  if (current?.id === id && current.asOf === asOf) {
     return;
   }
   forgetTrace();
   running = new AbortController();
   const { signal } = running;
-  current = { id, trace: null };
+  current = { id, asOf, trace: null };
   write("#trace h2", `Trace ${id}`);
   // The link that was followed is hidden now, and would take the focus with it.
   find("#trace h2").focus();
