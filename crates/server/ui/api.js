@@ -1,6 +1,7 @@
 // The requests of the page. Any program may send them.
 
 import { asOfInAddress } from "./address.js";
+import { store, stored } from "./storage.js";
 import { sentence } from "./words.js";
 
 /**
@@ -82,13 +83,13 @@ export function explain(error) {
 }
 
 export function hasToken() {
-  return Boolean(sessionStorage.getItem(TOKEN));
+  return Boolean(stored("sessionStorage", TOKEN));
 }
 
 /** @param {string} token */
 export function keepToken(token) {
   // A header cannot have other characters, and a request with them would fail like a lost connection.
-  sessionStorage.setItem(TOKEN, token.trim().replaceAll(/[^ -~]/g, "?"));
+  store("sessionStorage", TOKEN, token.trim().replaceAll(/[^ -~]/g, "?"));
 }
 
 /** The tabs of this page. A token is stored only in them, so it is forgotten with the last one. */
@@ -96,7 +97,7 @@ const tabs = new BroadcastChannel(TOKEN);
 
 tabs.addEventListener("message", ({ data }) => {
   if (data === null && hasToken()) {
-    tabs.postMessage(sessionStorage.getItem(TOKEN));
+    tabs.postMessage(stored("sessionStorage", TOKEN));
   }
 });
 
@@ -115,7 +116,7 @@ export function askTabsForToken(use, signal) {
  * @param {RequestInit} more
  */
 async function ask(path, more) {
-  const token = sessionStorage.getItem(TOKEN);
+  const token = stored("sessionStorage", TOKEN);
   const headers = { ...more.headers, ...(token ? { Authorization: `Bearer ${token}` } : {}) };
   const answer = await fetch(path, { ...more, headers });
   if (!answer.ok) {

@@ -11,6 +11,7 @@ import { editedSql, pointAt, showSql } from "./editor.js";
 import { drawHistogram, fetchHistogram } from "./histogram.js";
 import { drawLive, pauseReason, toggleLive } from "./live.js";
 import { showOtherStreams } from "./other_streams.js";
+import { rememberQuery } from "./recent.js";
 import { closeRecord, showRecord, showResultRow } from "./record.js";
 import { downloadCsv, fetchMisdated, fetchRows, prepareTableSearch, prepareTypedSearch } from "./results.js";
 import { drawRows, markRow } from "./rows.js";
@@ -183,6 +184,10 @@ async function load(current, options, cause, signal) {
   results.misdated = current.isOutdated ? null : (current.results?.misdated ?? null);
   current.seenMs = seenAtMs(results, startedMs);
   showRows(current, results);
+  if (cause === "new") {
+    rememberQuery(stream.name, options);
+  }
+
   results.histogram = await histogram;
   drawHistogram(results.histogram);
   drawSummary(results);

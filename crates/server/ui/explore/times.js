@@ -1,6 +1,7 @@
 // Timestamps as the page shows and reads them, in UTC or in the browser's time zone.
 
 import { navigate, optionsInAddress } from "../address.js";
+import { store, stored } from "../storage.js";
 
 export const [SECOND, MINUTE, HOUR, DAY] = [1000, 60_000, 3_600_000, 86_400_000];
 
@@ -21,12 +22,12 @@ const ZONE = "zone";
 
 /** The address decides, and else the last choice in this browser. */
 export function showsLocalTime() {
-  return (optionsInAddress().get(ZONE) ?? localStorage.getItem(ZONE)) === "local";
+  return (optionsInAddress().get(ZONE) ?? stored("localStorage", ZONE)) === "local";
 }
 
 /** @param {string} zone `local` or `utc` */
 export function chooseZone(zone) {
-  localStorage.setItem(ZONE, zone);
+  store("localStorage", ZONE, zone);
   navigate({ [ZONE]: zone }, "replace");
 }
 
