@@ -8,6 +8,7 @@ import { fetchNowMs, seenAtMs, showLink, viewTimeMs } from "./as_of.js";
 import { drawChart } from "./chart.js";
 import { drawControls, drawOptions, typedTerms } from "./controls.js";
 import { editedSql, pointAt, showSql } from "./editor.js";
+import { drawFields, forgetFields, refreshFields } from "./field_list.js";
 import { drawHistogram, fetchHistogram } from "./histogram.js";
 import { drawLive, pauseReason, toggleLive } from "./live.js";
 import { showOtherStreams } from "./other_streams.js";
@@ -79,6 +80,7 @@ export function redrawExplorer() {
 export function forgetExplorer() {
   running?.abort();
   closeRecord();
+  forgetFields();
   if (state) {
     state.results = null;
     drawResults(state);
@@ -186,6 +188,7 @@ async function load(current, options, cause, signal) {
   showRows(current, results);
   if (cause === "new") {
     rememberQuery(stream.name, options);
+    refreshFields();
   }
 
   results.histogram = await histogram;
@@ -203,6 +206,7 @@ function showRows(current, results) {
   const isNew = current.isOutdated;
   Object.assign(current, { results, isOutdated: false, isLocal: showsLocalTime() });
   drawRows(results);
+  drawFields(current.stream, results);
   drawChart(results.chart, results.search.sql);
   drawSummary(results);
   if (isNew) {
@@ -217,6 +221,7 @@ function drawResults(current) {
   const { results } = current;
   current.isLocal = showsLocalTime();
   drawRows(results);
+  drawFields(current.stream, results);
   drawChart(results?.chart ?? null, results?.search.sql ?? "");
   drawHistogram(results?.histogram ?? null);
   drawSummary(results);

@@ -1,13 +1,13 @@
 // The panel with the whole values of one row.
 
-import { addressOf, addressWith, asOfInAddress, navigate } from "../address.js";
+import { addressOf, addressWith, asOfInAddress } from "../address.js";
 import { explain, firstRows } from "../api.js";
 import { button, element, find, write } from "../elements.js";
 import { copyButton } from "../snippets.js";
 import { tableOf } from "../sql.js";
 import { counted, decoded, printable } from "../words.js";
-import { fieldAt, fieldsOfResult, fieldsOfStream, isComparable, labelOf, pathText } from "./fields.js";
-import { filterButtons } from "./filter_buttons.js";
+import { fieldAt, fieldsOfResult, fieldsOfStream, isComparable, labelOf } from "./fields.js";
+import { columnButton, filterButtons } from "./filter_buttons.js";
 import { highlighted, matcherOf } from "./highlights.js";
 import { leavesOf } from "./leaves.js";
 import { fixedRange } from "./range.js";
@@ -168,8 +168,7 @@ function entry({ path, value, isEmpty }, { fields, search, stream }) {
   const content =
     text && isTraceId(label) ? [traceLink(text, printable(text))] : highlighted(printable(text ?? "null"), matcher);
   const shown = element("dd", { class: text === null ? "value null" : "value" }, ...content);
-  // A key with a line break cannot be written in the search field.
-  const canFilter = (search || stream) && field && !isEmpty && !/[\n\r]/.test(label);
+  const canFilter = (search || stream) && field && !isEmpty;
   const actions = [
     ...(isLong ? [copyButton(text, shown)] : []),
     ...(canFilter ? filterButtons(field, value, label, stream) : []),
@@ -189,14 +188,5 @@ function entry({ path, value, isEmpty }, { fields, search, stream }) {
 function fieldButtons(field, search) {
   const values = { "aria-label": `Most frequent values of ${field.name}`, title: "Most frequent values" };
   const buttons = isComparable(field) ? [button("≡", () => showTopValues(search, field), values)] : [];
-  if (search.table) {
-    const { shown } = search.table;
-    const others = shown.filter(({ name }) => name !== field.name);
-    const isShown = others.length < shown.length;
-    const column = (isShown ? others : [...others, field]).map(({ path }) => pathText(path));
-    const label = `Show ${field.name} as a column`;
-    const toggle = { "aria-label": label, title: "Show as a column", "aria-pressed": String(isShown) };
-    buttons.push(button("▥", () => navigate({ column }), toggle));
-  }
-  return buttons;
+  return [...buttons, ...columnButton(field, search)];
 }

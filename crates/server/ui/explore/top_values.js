@@ -22,19 +22,28 @@ let running = new AbortController();
  * @param {import("./search.js").Search} search
  * @param {import("./fields.js").Field} field
  */
-export function showTopValues({ matches }, field) {
-  return show(`Most frequent values of ${oneLine(sqlName(field))}`, "values", async (signal) => {
-    const values = `(SELECT ${field.items ? `unnest(${field.sql})` : field.sql} AS value ${matches})`;
-    const sql = `SELECT value, count(*) AS n FROM ${values} GROUP BY value ORDER BY n DESC, value LIMIT ${VALUES_MAX + 1}`;
-    const top = await firstRows(sql, VALUES_MAX, signal);
-    const counts = top.hasMore ? await firstRows(`SELECT NULL, count(*) FROM ${values}`, 1, signal) : top;
-    const total = counts.rows.reduce((sum, [, count]) => sum + Number(count), 0);
-    const all = counted(total, field.items ? "list item" : "matching row");
-    return {
-      lines: top.rows.map(([value, count]) => line(field, value, Number(count), total)),
-      summary: `${top.hasMore ? `The top ${VALUES_MAX} values` : "All values"} of ${all}. ${field.note ?? ""}`,
-    };
-  });
+export function showTopValues(search, field) {
+  const title = `Most frequent values of ${oneLine(sqlName(field))}`;
+  return show(title, "values", (signal) => fetchTopValues(search, field, signal));
+}
+
+/**
+ * Returns a list item for each of a field's most frequent values, and a sentence on what was counted.
+ * @param {import("./search.js").Search} search
+ * @param {import("./fields.js").Field} field
+ * @param {AbortSignal} signal
+ */
+export async function fetchTopValues({ matches }, field, signal) {
+  const values = `(SELECT ${field.items ? `unnest(${field.sql})` : field.sql} AS value ${matches})`;
+  const sql = `SELECT value, count(*) AS n FROM ${values} GROUP BY value ORDER BY n DESC, value LIMIT ${VALUES_MAX + 1}`;
+  const top = await firstRows(sql, VALUES_MAX, signal);
+  const counts = top.hasMore ? await firstRows(`SELECT NULL, count(*) FROM ${values}`, 1, signal) : top;
+  const total = counts.rows.reduce((sum, [, count]) => sum + Number(count), 0);
+  const all = counted(total, field.items ? "list item" : "matching row");
+  return {
+    lines: top.rows.map(([value, count]) => line(field, value, Number(count), total)),
+    summary: `${top.hasMore ? `The top ${VALUES_MAX} values` : "All values"} of ${all}. ${field.note ?? ""}`,
+  };
 }
 
 /** @param {import("./rows.js").Shown} shown */
