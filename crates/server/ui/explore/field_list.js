@@ -20,7 +20,7 @@ const panel = find("#fields");
 const list = find("#field-list");
 const filter = /** @type {HTMLInputElement} */ (find("#field-filter"));
 
-/** @type {{ shown: import("./rows.js").Shown, notes: Map<string, string> } | null} */
+/** @type {{ stream: import("../api.js").Stream, shown: import("./rows.js").Shown } | null} */
 let current = null;
 
 /** The listed fields, by their paths. @type {Map<string, Entry>} */
@@ -37,7 +37,7 @@ let keysProblem = "";
  * @param {import("./rows.js").Shown | null} shown
  */
 export function drawFields(stream, shown) {
-  current = shown?.search.matches ? { shown, notes: notesOnUnparsed(stream) } : null;
+  current = shown?.search.matches ? { stream, shown } : null;
   find("#show-fields").hidden = current === null;
   drawEntries();
 }
@@ -49,7 +49,7 @@ export async function refreshFields() {
   collecting.abort();
   collecting = new AbortController();
   const { signal } = collecting;
-  const failure = current && (await collectKeys(current.shown, signal).catch((error) => error));
+  const failure = current && (await collectKeys(current.stream, current.shown, signal).catch((error) => error));
   if (!signal.aborted) {
     keysProblem = failure ? `The keys inside JSON are missing. ${explain(failure)}` : "";
     drawEntries();
@@ -134,7 +134,7 @@ async function drawValues() {
   const title = element("div", { class: "actions" }, sql, ...columnButton(field, search));
   const values = element("ul", {});
   const status = element("p", { class: "soft", role: "status" }, "Counting…");
-  const notes = notesOn(field, current.notes).map((note) => element("p", { class: "soft" }, note));
+  const notes = notesOn(field, current.stream).map((note) => element("p", { class: "soft" }, note));
   item.append(element("div", {}, title, values, status, ...notes));
   if (!isComparable(field)) {
     status.textContent = "Values of this type are not counted.";
@@ -152,13 +152,13 @@ async function drawValues() {
 
 /**
  * @param {Field} field
- * @param {Map<string, string>} notes
+ * @param {import("../api.js").Stream} stream
  */
-function notesOn({ name, kind }, notes) {
+function notesOn({ name, kind }, stream) {
   if (kind === "json" && name !== "_exact") {
-    return [`Its keys are sampled from up to ${number(SAMPLED_ROWS)} rows of each search.`];
+    return [`Its keys are those of the shown rows, and of the newest ${number(SAMPLED_ROWS)}.`];
   }
-  const note = notes.get(name);
+  const note = notesOnUnparsed(stream).get(name);
   return note ? [sentence(note)] : [];
 }
 
@@ -174,9 +174,10 @@ function setTabStop(summary) {
 /** @param {KeyboardEvent} event */
 function moveFocus(event) {
   const stops = [filter, ...list.querySelectorAll("summary")];
-  const at = stops.findIndex((stop) => stop === event.target);
-  const ends = at > 0 ? { Home: 1, End: stops.length - 1 } : {};
-  const next = { ArrowDown: at + 1, ArrowUp: at - 1, ...ends }[event.key];
+  const at = stops.indexOf(/** @type {HTMLElement} */ (event.target));
+  // In the filter, Home and End move the cursor.
+  const end = at > 0 ? { Home: 1, End: stops.length - 1 }[event.key] : undefined;
+  const next = end ?? { ArrowDown: at + 1, ArrowUp: at - 1 }[event.key];
   if (at >= 0 && next !== undefined) {
     event.preventDefault();
     stops[next]?.focus();

@@ -1,13 +1,14 @@
-// The keys inside JSON columns, such as OpenTelemetry's attributes. No schema has them, so they are collected from the
-// rows of each search in a stream.
+// The keys inside JSON columns, such as OpenTelemetry's attributes. No schema has them, so they are collected from
+// samples for as long as the page stays in a stream.
 
 import { firstRows } from "../api.js";
+import { tableOf } from "../sql.js";
 import { fieldAt, pathText } from "./fields.js";
 import { leavesOf } from "./leaves.js";
 
 /** @typedef {import("./fields.js").Field} Field */
 
-/** Keys are looked for in this many of the newest matches. */
+/** Keys are looked for in this many of the newest rows, and in the shown ones. Running the search again may be slow. */
 export const SAMPLED_ROWS = 10_000;
 
 /** Each column costs a query. */
@@ -38,29 +39,39 @@ export function keysOf(column) {
 }
 
 /**
- * Adds the keys of a search's matches. A typed query may be expensive, so only its shown rows are read.
+ * Adds the keys of a sample. For a typed query, that is only its shown rows.
+ * @param {import("../api.js").Stream} stream
  * @param {import("./rows.js").Shown} shown
  * @param {AbortSignal} signal
  */
-export async function collectKeys({ search, columns, rows }, signal) {
+export async function collectKeys(stream, { search, columns, rows }, signal) {
+  /** @param {string} name */
+  const valuesOf = (name) => {
+    const at = columns.findIndex((column) => column.name === name);
+    return rows.map((row) => row[at]);
+  };
+
   const all = search.table ? search.fields : columns;
   const documents = all.filter(({ name, kind }) => kind === "json" && name !== "_exact");
   for (const column of documents.slice(0, COLUMNS_MAX)) {
     const examples = search.table
-      ? await fetchExamples(search, column, signal)
-      : rows.map((row) => row[columns.indexOf(column)]);
+      ? await fetchExamples(stream, valuesOf("_record"), column, signal)
+      : valuesOf(column.name);
     addKeys(column, examples);
   }
 }
 
 /**
- * @param {import("./search.js").Search} search
+ * @param {import("../api.js").Stream} stream
+ * @param {(string | null)[]} records The shown rows.
  * @param {Field} column
  * @param {AbortSignal} signal
  */
-async function fetchExamples({ matches }, column, signal) {
-  const newest = `SELECT ${column.sql} AS _value ${matches} ORDER BY _record DESC LIMIT ${SAMPLED_ROWS}`;
-  const objects = `(${newest}) WHERE _value LIKE '{%' AND length(_value) <= ${EXAMPLE_LENGTH_MAX}`;
+async function fetchExamples(stream, records, column, signal) {
+  const values = `SELECT ${column.sql} AS _value FROM ${tableOf(stream)}`;
+  const shown = records.length ? ` UNION ALL (${values} WHERE _record IN (${records.join(", ")}))` : "";
+  const sample = `(${values} ORDER BY _record DESC LIMIT ${SAMPLED_ROWS})${shown}`;
+  const objects = `(${sample}) WHERE _value LIKE '{%' AND length(_value) <= ${EXAMPLE_LENGTH_MAX}`;
   const sql = `SELECT max(_value) FROM ${objects} GROUP BY json_keys(_value) ORDER BY count(*) DESC LIMIT ${EXAMPLES_MAX}`;
   const { rows } = await firstRows(sql, EXAMPLES_MAX, signal);
   return rows.flat();
