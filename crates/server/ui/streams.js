@@ -48,7 +48,7 @@ export function drawStreams(listing, troubles) {
   showTable("#streams", ["Stream", "Rows", "Last hour", "Rate", "Size", "Unsealed", "Consumers"], rows);
   find("#streams").hidden = streams.length === 0;
   const [carried, terms] = [carriedOptions(), carriedOptions().get("q")];
-  find("#carried").hidden = !["q", "range", "from"].some((name) => carried.has(name));
+  find("#carried").hidden = !["q", "range", "from", "at"].some((name) => carried.has(name));
   write("#carried span", `Streams open with the last time range${terms ? ` and the search ${terms}` : ""}.`);
   const hidden = found.length - shown.length;
   const more = hidden ? `Search by name to see the other ${number(hidden)}. ` : "";
