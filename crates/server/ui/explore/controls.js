@@ -3,7 +3,9 @@
 import { navigate } from "../address.js";
 import { element, find, put } from "../elements.js";
 import { viewTimeMs } from "./as_of.js";
+import { Completion } from "./completion.js";
 import { isTemporal, pathText } from "./fields.js";
+import { searchChoice } from "./offers.js";
 import { fixedRange, namedRange } from "./range.js";
 import { chooseZone, HOUR, isConverted, parseClockText, shortClockText, showsLocalTime } from "./times.js";
 
@@ -16,6 +18,16 @@ let view = null;
 /** The bounds that the two fields show. A local time alone is ambiguous when the clocks go back. */
 let bounds = { texts: ["", ""], ms: [0, 0] };
 
+/** What the search field completes. @type {import("./fields.js").Field[]} */
+let offered = [];
+
+const completion = new Completion(terms, find("#term-names"), (before) => searchChoice(before, offered));
+
+/** @param {import("./fields.js").Field[]} fields */
+export function offerFields(fields) {
+  offered = fields;
+}
+
 export function typedTerms() {
   return terms.value.trim();
 }
@@ -27,6 +39,7 @@ export function typedTerms() {
 export function drawOptions(options) {
   const isTyped = options.has("sql");
   terms.value = options.get("q") ?? "";
+  completion.close();
   find("#leave-sql").hidden = !isTyped;
   [ranges.hidden, times.hidden] = [isTyped, isTyped];
   find("#bounds").hidden = true;
@@ -75,6 +88,7 @@ for (const bound of [from, to]) {
   // A message that took the focus on every change would keep the user from reaching the other field.
   bound.addEventListener("keyup", ({ key }) => key === "Enter" && from.reportValidity() && to.reportValidity());
 }
+terms.addEventListener("blur", () => completion.close());
 ranges.addEventListener("change", () => {
   const lengthMs = view?.range?.type === "recent" ? view.range.lengthMs : HOUR;
   const nowMs = Math.ceil(viewTimeMs(Date.now()) / 1000) * 1000;

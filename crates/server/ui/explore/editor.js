@@ -1,10 +1,9 @@
 // The SQL box. It has the query behind the rows, until the user edits it. Generated SQL is folded away at first.
 
-import { Refused } from "../api.js";
-import { element, find, put } from "../elements.js";
-import { pathOf } from "../sql.js";
-
-const OFFERS_MAX = 12;
+import { get, Refused } from "../api.js";
+import { find } from "../elements.js";
+import { Completion } from "./completion.js";
+import { sqlChoice } from "./offers.js";
 
 const [LINES_MIN, LINES_MAX] = [3, 12];
 
@@ -13,8 +12,13 @@ const box = /** @type {HTMLTextAreaElement} */ (find("#sql"));
 /** The text of the box before any edit. */
 let original = "";
 
-/** The columns of the stream, in SQL. @type {string[]} */
-let names = [];
+/** The stream whose fields are completed. @type {import("../api.js").Stream | null} */
+let current = null;
+
+/** The names of all tables and views. @type {string[]} */
+let tables = [];
+
+const completion = new Completion(box, find("#names"), (before) => current && sqlChoice(before, current, tables));
 
 /** Returns the text of the box if the user has changed it. */
 export function editedSql() {
@@ -23,7 +27,8 @@ export function editedSql() {
 
 export function discardEdit() {
   box.value = original;
-  offerNames();
+  completion.close();
+  drawStrip();
 }
 
 /**
@@ -35,9 +40,10 @@ export function showSql(sql, stream, isTyped) {
   // Assigning the same text would move the cursor.
   if (box.value !== sql) {
     box.value = sql;
+    completion.close();
   }
   original = box.value;
-  names = [...stream.columns.map(({ name }) => pathOf(name)), "_record", "_appended_at", "_rest"];
+  current = stream;
   unfold(isTyped || !box.hidden);
 }
 
@@ -46,7 +52,7 @@ function unfold(isShown) {
   box.hidden = !isShown;
   find("#show-sql").ariaExpanded = String(isShown);
   fitLines();
-  offerNames();
+  drawStrip();
 }
 
 /**
@@ -70,34 +76,26 @@ function fitLines() {
   }
 }
 
-/** While the user edits, offers the columns that continue the word before the cursor. */
-function offerNames() {
-  const word = wordAtCursor().toLowerCase();
-  const fitting = names.filter((name) => name.replaceAll('"', "").toLowerCase().startsWith(word));
+/** The strip keeps its height throughout an edit, so that the rows below it stand still. */
+function drawStrip() {
   find("#names").hidden = editedSql() === null;
-  put(
-    find("#names"),
-    fitting.slice(0, OFFERS_MAX).map((name) => element("button", { type: "button" }, name)),
-  );
 }
 
-function wordAtCursor() {
-  return box.value.slice(0, box.selectionStart).match(/[\p{L}\p{N}_.[\]]*$/u)?.[0] ?? "";
+async function fetchTables() {
+  /** @type {import("../api.js").Listing | null} */
+  const listing = await get("v1/streams").catch(() => null);
+  // The page reports a lost connection, and the last list serves until then.
+  if (listing) {
+    const own = listing.streams.map(({ table }) => table.slice(table.indexOf(".") + 1));
+    tables = [...own, ...(listing.views ?? []).map(({ name }) => name)];
+  }
 }
 
-for (const event of ["input", "click", "keyup"]) {
-  box.addEventListener(event, offerNames);
-}
+box.addEventListener("focus", fetchTables);
+box.addEventListener("input", drawStrip);
 box.addEventListener("input", fitLines);
 find("#show-sql").addEventListener("click", () => {
   // An edit that is out of sight would take the place of the next search.
   discardEdit();
   unfold(Boolean(box.hidden));
-});
-find("#names").addEventListener("click", ({ target }) => {
-  if (target instanceof HTMLButtonElement) {
-    box.focus();
-    box.setRangeText(target.textContent ?? "", box.selectionStart - wordAtCursor().length, box.selectionEnd, "end");
-    offerNames();
-  }
 });

@@ -6,9 +6,10 @@ import { find, write } from "../elements.js";
 import { readsOnly } from "../sql.js";
 import { fetchNowMs, seenAtMs, showLink, viewTimeMs } from "./as_of.js";
 import { drawChart } from "./chart.js";
-import { drawControls, drawOptions, typedTerms } from "./controls.js";
+import { drawControls, drawOptions, offerFields, typedTerms } from "./controls.js";
 import { editedSql, pointAt, showSql } from "./editor.js";
 import { drawFields, forgetFields, refreshFields } from "./field_list.js";
+import { fieldsOfStream } from "./fields.js";
 import { drawHistogram, fetchHistogram } from "./histogram.js";
 import { drawLive, pauseReason, toggleLive } from "./live.js";
 import { showOtherStreams } from "./other_streams.js";
@@ -129,6 +130,8 @@ async function run(current, cause) {
   if (cause === "new") {
     current.isOutdated = true;
     drawOptions(options);
+    // These names serve if the search fails.
+    offerFields(fieldsOfStream(current.stream));
     // A record stays open while, for example, a column is added. A typed query's row is only a position.
     if (!options.has("row") || options.has("sql")) {
       closeRecord();
@@ -207,6 +210,7 @@ function showRows(current, results) {
   Object.assign(current, { results, isOutdated: false, isLocal: showsLocalTime() });
   drawRows(results);
   drawFields(current.stream, results);
+  offerFields(results.search.table ? results.search.fields : results.columns);
   drawChart(results.chart, results.search.sql);
   drawSummary(results);
   if (isNew) {
