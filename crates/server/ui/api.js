@@ -1,5 +1,7 @@
 // The requests of the page. Any program may send them.
 
+import { asOfInAddress } from "./address.js";
+import { store, stored } from "./storage.js";
 import { sentence } from "./words.js";
 
 /**
@@ -81,13 +83,13 @@ export function explain(error) {
 }
 
 export function hasToken() {
-  return Boolean(sessionStorage.getItem(TOKEN));
+  return Boolean(stored("sessionStorage", TOKEN));
 }
 
 /** @param {string} token */
 export function keepToken(token) {
   // A header cannot have other characters, and a request with them would fail like a lost connection.
-  sessionStorage.setItem(TOKEN, token.trim().replaceAll(/[^ -~]/g, "?"));
+  store("sessionStorage", TOKEN, token.trim().replaceAll(/[^ -~]/g, "?"));
 }
 
 /** The tabs of this page. A token is stored only in them, so it is forgotten with the last one. */
@@ -95,7 +97,7 @@ const tabs = new BroadcastChannel(TOKEN);
 
 tabs.addEventListener("message", ({ data }) => {
   if (data === null && hasToken()) {
-    tabs.postMessage(sessionStorage.getItem(TOKEN));
+    tabs.postMessage(stored("sessionStorage", TOKEN));
   }
 });
 
@@ -114,7 +116,7 @@ export function askTabsForToken(use, signal) {
  * @param {RequestInit} more
  */
 async function ask(path, more) {
-  const token = sessionStorage.getItem(TOKEN);
+  const token = stored("sessionStorage", TOKEN);
   const headers = { ...more.headers, ...(token ? { Authorization: `Bearer ${token}` } : {}) };
   const answer = await fetch(path, { ...more, headers });
   if (!answer.ok) {
@@ -137,9 +139,11 @@ export async function get(path) {
  * @param {string} sql
  * @param {string} format
  * @param {AbortSignal} signal
+ * @param {string | null} asOf The value of `now()`. Rows that were appended later are hidden.
  */
-export function query(sql, format, signal) {
-  return ask("v1/query", { method: "POST", body: JSON.stringify({ sql }), headers: { Accept: format }, signal });
+export function query(sql, format, signal, asOf = asOfInAddress()) {
+  const body = JSON.stringify({ sql, as_of: asOf ?? undefined });
+  return ask("v1/query", { method: "POST", body, headers: { Accept: format }, signal });
 }
 
 /**
@@ -147,13 +151,14 @@ export function query(sql, format, signal) {
  * @param {string} sql
  * @param {number | ((columns: Heading[]) => number)} rowsMax
  * @param {AbortSignal} signal
+ * @param {string | null} asOf
  * @returns {Promise<Rows>}
  */
-export async function firstRows(sql, rowsMax, signal) {
+export async function firstRows(sql, rowsMax, signal, asOf = asOfInAddress()) {
   /** @type {Rows} */
   const result = { columns: [], rows: [], hasMore: false };
   let [limit, letters] = [-1, 0];
-  for await (const line of linesOf(await query(sql, "application/x-loghold-cells", signal))) {
+  for await (const line of linesOf(await query(sql, "application/x-loghold-cells", signal, asOf))) {
     if (limit < 0) {
       result.columns = JSON.parse(line);
       limit = typeof rowsMax === "number" ? rowsMax : rowsMax(result.columns);

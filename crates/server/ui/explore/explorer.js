@@ -1,15 +1,19 @@
 // The tab with the rows of a stream. It runs the search in the address, and again while the live tail is on.
 
-import { addressOf, navigate, optionsInAddress } from "../address.js";
+import { addressOf, asOfInAddress, navigate, optionsInAddress } from "../address.js";
 import { explain } from "../api.js";
 import { find, write } from "../elements.js";
 import { readsOnly } from "../sql.js";
+import { fetchNowMs, seenAtMs, showLink, viewTimeMs } from "./as_of.js";
 import { drawChart } from "./chart.js";
-import { drawControls, drawOptions, typedTerms } from "./controls.js";
+import { drawControls, drawOptions, offerFields, typedTerms } from "./controls.js";
 import { editedSql, pointAt, showSql } from "./editor.js";
+import { drawFields, forgetFields, refreshFields } from "./field_list.js";
+import { fieldsOfStream } from "./fields.js";
 import { drawHistogram, fetchHistogram } from "./histogram.js";
 import { drawLive, pauseReason, toggleLive } from "./live.js";
 import { showOtherStreams } from "./other_streams.js";
+import { rememberQuery } from "./recent.js";
 import { closeRecord, showRecord, showResultRow } from "./record.js";
 import { downloadCsv, fetchMisdated, fetchRows, prepareTableSearch, prepareTypedSearch } from "./results.js";
 import { drawRows, markRow } from "./rows.js";
@@ -34,6 +38,7 @@ const REST_FACTOR = 3;
  * @property {number} restsUntil
  * @property {boolean} isLocal Whether the results are drawn in local time.
  * @property {import("./results.js").Results | null} results
+ * @property {number} [seenMs] The server's time when the results were read.
  * @property {boolean} [isOutdated] Whether the results are those of an earlier search.
  */
 
@@ -76,6 +81,7 @@ export function redrawExplorer() {
 export function forgetExplorer() {
   running?.abort();
   closeRecord();
+  forgetFields();
   if (state) {
     state.results = null;
     drawResults(state);
@@ -124,6 +130,8 @@ async function run(current, cause) {
   if (cause === "new") {
     current.isOutdated = true;
     drawOptions(options);
+    // These names serve if the search fails.
+    offerFields(fieldsOfStream(current.stream));
     // A record stays open while, for example, a column is added. A typed query's row is only a position.
     if (!options.has("row") || options.has("sql")) {
       closeRecord();
@@ -155,7 +163,8 @@ async function run(current, cause) {
  * @param {AbortSignal} signal
  */
 async function load(current, options, cause, signal) {
-  const { stream, nowMs } = current;
+  const { stream } = current;
+  const nowMs = viewTimeMs(current.nowMs);
   const isTyped = options.has("sql");
   const search = isTyped
     ? await prepareTypedSearch(stream, options, signal)
@@ -165,6 +174,8 @@ async function load(current, options, cause, signal) {
   }
   drawControls(search);
   drawLive();
+
+  const startedMs = await fetchNowMs(signal);
   const [rows, histogram] = [fetchRows(stream, search, signal), fetchHistogram(stream, search, nowMs, signal)];
   // If the rows fail, nothing else awaits the histogram.
   histogram.catch(() => {});
@@ -176,7 +187,13 @@ async function load(current, options, cause, signal) {
   }
   results.histogram = current.isOutdated ? null : (current.results?.histogram ?? null);
   results.misdated = current.isOutdated ? null : (current.results?.misdated ?? null);
+  current.seenMs = seenAtMs(results, startedMs);
   showRows(current, results);
+  if (cause === "new") {
+    rememberQuery(stream.name, options);
+    refreshFields();
+  }
+
   results.histogram = await histogram;
   drawHistogram(results.histogram);
   drawSummary(results);
@@ -192,6 +209,8 @@ function showRows(current, results) {
   const isNew = current.isOutdated;
   Object.assign(current, { results, isOutdated: false, isLocal: showsLocalTime() });
   drawRows(results);
+  drawFields(current.stream, results);
+  offerFields(results.search.table ? results.search.fields : results.columns);
   drawChart(results.chart, results.search.sql);
   drawSummary(results);
   if (isNew) {
@@ -206,6 +225,7 @@ function drawResults(current) {
   const { results } = current;
   current.isLocal = showsLocalTime();
   drawRows(results);
+  drawFields(current.stream, results);
   drawChart(results?.chart ?? null, results?.search.sql ?? "");
   drawHistogram(results?.histogram ?? null);
   drawSummary(results);
@@ -256,7 +276,7 @@ function drawOpenRow({ stream, results }) {
     showResultRow(
       results,
       index,
-      record && addressOf(stream.name, { q: `_record=${record}`, range: "all", row: record }),
+      record && addressOf(stream.name, { q: `_record=${record}`, range: "all", row: record, at: asOfInAddress() }),
     );
   } else {
     closeRecord();
@@ -298,6 +318,11 @@ find("#terms").addEventListener("keydown", (event) => {
 });
 find("#patterns").addEventListener("click", () => state?.results && showPatterns(state.results));
 find("#switch").addEventListener("click", () => state && showOtherStreams(state.defaultRange));
+find("#copy-link").addEventListener("click", () => {
+  if (state) {
+    showLink(state.isOutdated ? state.nowMs : (state.seenMs ?? state.nowMs), state.defaultRange);
+  }
+});
 find("#sql").addEventListener("keydown", (event) => {
   if (event.key === "Enter" && (event.ctrlKey || event.metaKey)) {
     event.preventDefault();

@@ -1,18 +1,19 @@
 // The panel with the whole values of one row.
 
-import { addressOf, addressWith, navigate } from "../address.js";
+import { addressOf, addressWith, asOfInAddress } from "../address.js";
 import { explain, firstRows } from "../api.js";
 import { button, element, find, write } from "../elements.js";
 import { copyButton } from "../snippets.js";
 import { tableOf } from "../sql.js";
 import { counted, decoded, printable } from "../words.js";
-import { fieldAt, fieldsOfResult, fieldsOfStream, isComparable, labelOf, pathText } from "./fields.js";
-import { filterButtons } from "./filter_buttons.js";
+import { fieldAt, fieldsOfResult, fieldsOfStream, isComparable, labelOf } from "./fields.js";
+import { columnButton, filterButtons } from "./filter_buttons.js";
 import { highlighted, matcherOf } from "./highlights.js";
 import { leavesOf } from "./leaves.js";
 import { fixedRange } from "./range.js";
 import { eventTime, isTraceId } from "./roles.js";
 import { traceLink } from "./rows.js";
+import { textOf } from "./text_search.js";
 import { exactText, MINUTE, millisecondsOf } from "./times.js";
 import { showTopValues } from "./top_values.js";
 
@@ -54,7 +55,7 @@ export async function showRecord(stream, record, search) {
   running.abort();
   running = new AbortController();
   const { signal } = running;
-  const key = `${stream.name} ${record}`;
+  const key = `${stream.name} ${record} ${asOfInAddress()}`;
   const title = `Record ${record} of ${stream.name}`;
   if (loaded.key !== key) {
     draw(title, [], [], "Loading…");
@@ -72,7 +73,8 @@ export async function showRecord(stream, record, search) {
   }
   const { leaves, fields } = loaded;
   if (leaves.length === 0) {
-    draw(title, [], [], "The table has no such record. It may have expired or been erased.");
+    const later = asOfInAddress() === null ? "" : ", or it was appended later";
+    draw(title, [], [], `The table has no such record. It may have expired or been erased${later}.`);
     return;
   }
 
@@ -80,7 +82,7 @@ export async function showRecord(stream, record, search) {
   const link = (text, changes) => {
     const href = search
       ? addressWith({ ...changes, q: null, row: null, trace: null })
-      : addressOf(stream.name, changes);
+      : addressOf(stream.name, { ...changes, at: asOfInAddress() });
     return element("a", { href }, text);
   };
   const { sources } = search?.table?.time ?? eventTime(fields);
@@ -166,14 +168,16 @@ function entry({ path, value, isEmpty }, { fields, search, stream }) {
   const content =
     text && isTraceId(label) ? [traceLink(text, printable(text))] : highlighted(printable(text ?? "null"), matcher);
   const shown = element("dd", { class: text === null ? "value null" : "value" }, ...content);
-  // A key with a line break cannot be written in the search field.
-  const canFilter = (search || stream) && field && !isEmpty && !/[\n\r]/.test(label);
+  const canFilter = (search || stream) && field && !isEmpty;
   const actions = [
     ...(isLong ? [copyButton(text, shown)] : []),
     ...(canFilter ? filterButtons(field, value, label, stream) : []),
     ...(canFilter && search ? fieldButtons(field, search) : []),
   ];
-  const parts = [element("dt", {}, printable(label)), element("dd", { class: "actions" }, ...actions), shown];
+  // `_raw` has bytes, which the panel shows as text.
+  const sql = field?.name === "_raw" ? textOf(field) : field?.sql;
+  const name = element("dt", { title: sql ? `In SQL: ${sql}` : null }, printable(label));
+  const parts = [name, element("dd", { class: "actions" }, ...actions), shown];
   return element("div", { class: isLong ? "long" : null }, ...parts);
 }
 
@@ -184,14 +188,5 @@ function entry({ path, value, isEmpty }, { fields, search, stream }) {
 function fieldButtons(field, search) {
   const values = { "aria-label": `Most frequent values of ${field.name}`, title: "Most frequent values" };
   const buttons = isComparable(field) ? [button("≡", () => showTopValues(search, field), values)] : [];
-  if (search.table) {
-    const { shown } = search.table;
-    const others = shown.filter(({ name }) => name !== field.name);
-    const isShown = others.length < shown.length;
-    const column = (isShown ? others : [...others, field]).map(({ path }) => pathText(path));
-    const label = `Show ${field.name} as a column`;
-    const toggle = { "aria-label": label, title: "Show as a column", "aria-pressed": String(isShown) };
-    buttons.push(button("▥", () => navigate({ column }), toggle));
-  }
-  return buttons;
+  return [...buttons, ...columnButton(field, search)];
 }
