@@ -28,11 +28,23 @@ export class Canvas {
 
   #place;
 
+  #resizes = new ResizeObserver(() => this.#place.clientWidth !== this.#plot?.width && this.redraw());
+
+  #lifetime = new AbortController();
+
   /** @param {HTMLElement} place */
   constructor(place) {
     this.#place = place;
-    new ResizeObserver(() => place.clientWidth !== this.#plot?.width && this.redraw()).observe(place);
-    matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => this.redraw());
+    this.#resizes.observe(place);
+    const { signal } = this.#lifetime;
+    matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => this.redraw(), { signal });
+  }
+
+  /** Removes the listeners, which would keep the chart in memory after its place has left the page. */
+  close() {
+    this.show(null);
+    this.#resizes.disconnect();
+    this.#lifetime.abort();
   }
 
   /**

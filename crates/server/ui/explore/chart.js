@@ -1,14 +1,17 @@
-// The chart of a typed query: lines over time, or bars for categories.
+// The chart of a typed query or a panel: lines over time, or bars for categories.
 
-import { find, write } from "../elements.js";
-import { counted, number } from "../words.js";
+import { find } from "../elements.js";
+import { counted, number, oneLine } from "../words.js";
 import { axis, Canvas, colour, fromZero, timeAxis, valueAxis } from "./canvas.js";
 import { isTemporal, kindOf } from "./fields.js";
 import { levelNamed } from "./levels.js";
 import { timeline } from "./series.js";
 import { isConverted, shortClockText } from "./times.js";
 
-/** @typedef {import("./series.js").Chart} Chart */
+/**
+ * @typedef {import("./series.js").Chart} Chart
+ * @typedef {{ canvas: Canvas, legend: HTMLElement, note: HTMLElement }} ChartPlace
+ */
 
 const HEIGHT = 220;
 
@@ -18,26 +21,41 @@ const [CATEGORY_WIDTH_MIN, BAR_WIDTH_MIN] = [18, 4];
 const LABEL_LENGTH_MAX = 16;
 const LETTER_WIDTH = 6.5;
 
-const canvas = new Canvas(find("#chart"));
+/** @type {ChartPlace} */
+const explorer = { canvas: new Canvas(find("#chart")), legend: find("#chart-legend"), note: find("#chart-note") };
 
 /**
  * @param {Chart | null} chart
  * @param {string} sql
  */
 export function drawChart(chart, sql) {
-  find("#chart-legend").replaceChildren();
-  write("#chart-note", "");
+  drawChartIn(explorer, chart, sql);
+}
+
+/**
+ * @param {ChartPlace} place
+ * @param {Chart | null} chart
+ * @param {string} sql
+ */
+export function drawChartIn(place, chart, sql) {
+  place.legend.replaceChildren();
+  place.note.replaceChildren();
   if (!chart) {
-    canvas.show(null);
+    place.canvas.show(null);
     return;
   }
   const hasTimes = isTemporal(kindOf(chart.x.type));
   const description = `${hasTimes ? "Lines" : "Bars"} by ${chart.x.name}: ${chart.series.map(({ label }) => label).join("; ")}`;
-  canvas.show(hasTimes ? () => lines(chart, sql) : (width) => bars(chart, width), description);
+  place.canvas.show(hasTimes ? () => lines(place, chart, sql) : (width) => bars(place, chart, width), description);
 }
 
-/** @type {uPlot.Legend} */
-const LEGEND = { mount: (_, legend) => find("#chart-legend").replaceChildren(legend) };
+/**
+ * @param {HTMLElement} place
+ * @returns {uPlot.Legend}
+ */
+function legendIn(place) {
+  return { mount: (_, legend) => place.replaceChildren(legend) };
+}
 
 /** @type {uPlot.Series.Value} */
 const valueText = (_, value) => value?.toLocaleString("en-US", { maximumSignificantDigits: 12 }) ?? "";
@@ -54,11 +72,12 @@ function seriesColour({ series }, at) {
 }
 
 /**
+ * @param {ChartPlace} place
  * @param {Chart} chart
  * @param {string} sql
  * @returns {ReturnType<import("./canvas.js").Build>}
  */
-function lines(chart, sql) {
+function lines({ legend }, chart, sql) {
   const isLocal = isConverted(kindOf(chart.x.type));
   const { x, ...timeOptions } = timeAxis(isLocal);
   const points = timeline(chart, sql);
@@ -72,7 +91,7 @@ function lines(chart, sql) {
     const stroke = seriesColour(chart, at);
     /** @type {uPlot.Series.Points} */
     const dots = { size: 5, fill: stroke, filter: (_plot, _series, showsAll) => (showsAll ? null : alone) };
-    return { label, stroke, width: 1.5, value: valueText, points: dots };
+    return { label: oneLine(label), stroke, width: 1.5, value: valueText, points: dots };
   });
   const [first, last] = [points[0].ms, points[points.length - 1].ms];
   const margin = (last - first) / 100 || 60_000;
@@ -90,18 +109,19 @@ function lines(chart, sql) {
         },
         ...series,
       ],
-      legend: LEGEND,
+      legend: legendIn(legend),
       cursor: { y: false, drag: { x: false } },
     },
   };
 }
 
 /**
+ * @param {ChartPlace} place
  * @param {Chart} chart
  * @param {number} width
  * @returns {ReturnType<import("./canvas.js").Build>}
  */
-function bars(chart, width) {
+function bars({ legend, note }, chart, width) {
   const count = chart.series.length;
   const plotWidth = width - 80;
   const keys = chart.keys.slice(
@@ -109,11 +129,9 @@ function bars(chart, width) {
     Math.max(Math.floor(plotWidth / Math.max(CATEGORY_WIDTH_MIN, count * BAR_WIDTH_MIN)), 1),
   );
   const total = counted(chart.keys.length, "category", "categories");
-  write(
-    "#chart-note",
-    keys.length < chart.keys.length ? `The chart shows the first ${number(keys.length)} of ${total}.` : "",
-  );
-  const names = keys.map((key) => key ?? "NULL");
+  note.textContent =
+    keys.length < chart.keys.length ? `The chart shows the first ${number(keys.length)} of ${total}.` : "";
+  const names = keys.map((key) => oneLine(key ?? "NULL"));
   const labels = names.map((name) =>
     (name.length > LABEL_LENGTH_MAX ? `${name.slice(0, LABEL_LENGTH_MAX - 1)}…` : name).replaceAll(/\s/g, " "),
   );
@@ -129,7 +147,14 @@ function bars(chart, width) {
       size: { unit: 1, values: () => places.map(() => barWidth) },
     };
     const paths = uPlot.paths.bars?.({ disp: layout });
-    return { label, fill: seriesColour(chart, at), width: 0, value: valueText, paths, points: { show: false } };
+    return {
+      label: oneLine(label),
+      fill: seriesColour(chart, at),
+      width: 0,
+      value: valueText,
+      paths,
+      points: { show: false },
+    };
   });
   const x = { ...axis(), grid: { show: false }, splits: places, values: labels, space: 1 };
   return {
@@ -139,7 +164,7 @@ function bars(chart, width) {
       scales: { x: { time: false, range: [-0.5, keys.length - 0.5] }, y: { range: fromZero } },
       axes: [isSlanted ? { ...x, rotate: 60, size: labelWidth * 0.87 + 16 } : { ...x, size: 24 }, valueAxis()],
       series: [{ label: chart.x.name, value: (_, place) => names[place] ?? "" }, ...series],
-      legend: LEGEND,
+      legend: legendIn(legend),
       cursor: { y: false, points: { show: false }, drag: { x: false } },
     },
   };
