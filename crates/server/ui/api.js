@@ -137,9 +137,12 @@ export async function get(path) {
  * @param {string} sql
  * @param {string} format
  * @param {AbortSignal} signal
+ * @param {string | null} asOf The value of `now()`. Rows that were appended later are hidden.
+ * @param {Record<string, string>} [filters] A condition on the rows of each table, which also applies within views.
  */
-export function query(sql, format, signal) {
-  return ask("v1/query", { method: "POST", body: JSON.stringify({ sql }), headers: { Accept: format }, signal });
+export function query(sql, format, signal, asOf = null, filters = undefined) {
+  const body = JSON.stringify({ sql, as_of: asOf ?? undefined, filters });
+  return ask("v1/query", { method: "POST", body, headers: { Accept: format }, signal });
 }
 
 /**
@@ -147,13 +150,15 @@ export function query(sql, format, signal) {
  * @param {string} sql
  * @param {number | ((columns: Heading[]) => number)} rowsMax
  * @param {AbortSignal} signal
+ * @param {string | null} asOf
+ * @param {Record<string, string>} [filters]
  * @returns {Promise<Rows>}
  */
-export async function firstRows(sql, rowsMax, signal) {
+export async function firstRows(sql, rowsMax, signal, asOf = null, filters = undefined) {
   /** @type {Rows} */
   const result = { columns: [], rows: [], hasMore: false };
   let [limit, letters] = [-1, 0];
-  for await (const line of linesOf(await query(sql, "application/x-loghold-cells", signal))) {
+  for await (const line of linesOf(await query(sql, "application/x-loghold-cells", signal, asOf, filters))) {
     if (limit < 0) {
       result.columns = JSON.parse(line);
       limit = typeof rowsMax === "number" ? rowsMax : rowsMax(result.columns);

@@ -108,5 +108,5 @@ function within(range, { sql, kind }, marginMs) {
   const cast = kind === "date" ? "::TIMESTAMP(6)" : "";
   const { from, to } = fixedRange(range.fromMs - marginMs, range.toMs + marginMs);
   const [start, end] = [from, to].map((text) => literal(text.replace(".000", "")) + cast);
-  return `${sql} >= ${start} AND ${sql} < ${end}`;
+  return Number.isFinite(range.toMs) ? `${sql} >= ${start} AND ${sql} < ${end}` : `${sql} >= ${start}`;
 }
