@@ -4,10 +4,13 @@ import { carriedOptions, streamInAddress } from "./address.js";
 import { drawAlerts } from "./alerts.js";
 import { askTabsForToken, events, get, hasToken, keepToken, Refused } from "./api.js";
 import { drawBuckets } from "./buckets.js";
+import { isDashboardInAddress } from "./dashboard/address.js";
+import { drawDashboard, forgetDashboard } from "./dashboard/dashboard.js";
 import { find, write } from "./elements.js";
 import { drawFleet } from "./fleet.js";
 import { drawDownloads, drawHold, isHoldUsed } from "./hold.js";
 import { drawLog, drawSealing } from "./log.js";
+import { offerSaving } from "./save_view.js";
 import { drawStream, followAddress } from "./stream.js";
 import { drawStreams } from "./streams.js";
 import { drawVerdict, say } from "./verdict.js";
@@ -55,17 +58,25 @@ function draw(now) {
 
 function drawTop() {
   const stream = latest?.has_streams === false ? null : streamInAddress();
-  find("#all").hidden = stream !== null;
+  const isDashboard = latest?.has_streams !== false && isDashboardInAddress();
+  find("#all").hidden = stream !== null || isDashboard;
+  find("#dashboard").hidden = !isDashboard;
   find("#one").hidden = stream === null;
   document.body.classList.toggle("in-stream", stream !== null);
   const carried = carriedOptions();
   find("h1 a").setAttribute("href", stream !== null && carried.size ? `#/?${carried}` : "#/");
+  if (!isDashboard) {
+    forgetDashboard();
+  }
   if (!latest) {
     return;
   }
   drawVerdict(latest, listing, stream);
   if (listing) {
     drawStreams(listing, latest.status.troubles);
+  }
+  if (listing && isDashboard) {
+    drawDashboard(listing, latest.unix_ms);
   }
   document.body.classList.toggle("stale", isListingOld);
   write("#connection", isListingOld ? "stream statistics are stale" : "live");
@@ -201,4 +212,5 @@ function watch() {
   change();
 }
 
+offerSaving();
 watch();

@@ -64,6 +64,15 @@ export function splitAtLimit(sql) {
 }
 
 /**
+ * Returns the tokens of a query in lower case, without comments and without the quotes of names.
+ * @param {string} sql
+ */
+export function wordsOf(sql) {
+  const tokens = [...sql.matchAll(TOKEN)].map(([token]) => token.toLowerCase());
+  return tokens.filter((token) => !/^(--|\/\*)/.test(token)).map((token) => token.replace(/^"(\w+)"$/, "$1"));
+}
+
+/**
  * Returns whether a `_record` in the result of a typed query is certainly a record of this stream.
  * @param {string} sql
  * @param {import("./api.js").Stream} stream
