@@ -51,7 +51,7 @@ def figure(page: Page, name: str) -> Locator:
 
 
 def choose_range(page: Page, label: str) -> None:
-    page.get_by_label("Time range of the dashboard").select_option(label=label)
+    page.get_by_label("Range of the dashboard").select_option(label=label)
 
 
 def queries_of(page: Page) -> list[Request]:
