@@ -6,7 +6,7 @@ use crate::prerequisites::Toolbox;
 use crate::{files, tools};
 
 /// The commit of the last release. Each release is compared with the one before it.
-const COMMIT: &str = "97cdc58";
+const COMMIT: &str = "de2a071";
 
 /// The packages whose public items are released.
 const PACKAGES: [&str; 4] = ["rtrans", "data-manager", "sealer", "object-cache"];
