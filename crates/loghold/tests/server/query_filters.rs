@@ -2,12 +2,12 @@
 
 use serde_json::{Value, json};
 
-use crate::harness::{TestServer, assert_contains, pluck};
+use crate::harness::{SEAL_AT_ONCE, TestServer, assert_contains, pluck};
 use crate::views::create;
 
 #[test]
 fn a_query_as_of_a_time_has_that_clock_and_no_later_rows() {
-    let server = TestServer::start("");
+    let server = TestServer::start(SEAL_AT_ONCE);
     server.seal("t", r#"{"n":1}"#);
     let time = server.column("t", "_appended_at")[0].clone();
     server.seal("t", r#"{"n":2}"#);

@@ -58,6 +58,7 @@ pub(super) fn all() -> Vec<Route> {
     [
         server_routes(),
         stream_routes(),
+        query_routes(),
         view_routes(),
         otlp_routes(),
         elasticsearch_routes(),
@@ -168,13 +169,8 @@ fn hold_routes() -> Vec<Route> {
     ]
 }
 
-fn stream_routes() -> Vec<Route> {
-    let administer = |method, path, summary| RouteSpec::new(method, path, Some(Administer), summary);
-    let consumer = "/v1/streams/{stream}/consumers/{name}";
+fn query_routes() -> Vec<Route> {
     vec![
-        get("/v1/streams", "The streams, with their rows, rates, lags and sizes")
-            .blocking_handler(streams::list)
-            .allow_partial_access(),
         RouteSpec::new(Method::POST, "/v1/query", Some(Read), QUERY_SUMMARY)
             .async_handler(query::run_query)
             .consumes("text/plain")
@@ -191,6 +187,16 @@ fn stream_routes() -> Vec<Route> {
             .async_handler(mcp::handle)
             .consumes(JSON)
             .produces(&[JSON])
+            .allow_partial_access(),
+    ]
+}
+
+fn stream_routes() -> Vec<Route> {
+    let administer = |method, path, summary| RouteSpec::new(method, path, Some(Administer), summary);
+    let consumer = "/v1/streams/{stream}/consumers/{name}";
+    vec![
+        get("/v1/streams", "The streams, with their rows, rates, lags and sizes")
+            .blocking_handler(streams::list)
             .allow_partial_access(),
         get("/v1/streams/{stream}", "One stream, with its columns and its consumers")
             .async_handler(streams::show),
