@@ -195,11 +195,11 @@ impl ServerState {
     fn start_alert_query(&self, sql: &str) -> RunningQuery {
         let mut tables =
             QueryTables::new(&self.streams, &self.catalog, self.current().s3.files(), Permissions::all());
-        tables.tracks_columns = true;
+        let trace = Arc::clone(tables.trace.insert(Arc::default()));
         let read = Arc::clone(&tables.read);
         let query = Query::plain(sql.to_owned(), Format::Cells);
         let pieces = self.queries.start(query, tables, self.shutdown_signal());
-        RunningQuery { pieces, tables: read, streams: self.streams.clone() }
+        RunningQuery { pieces, tables: read, trace, streams: self.streams.clone() }
     }
 
     /// Runs the periodic checks of the components that have no background task of their own. Never returns.

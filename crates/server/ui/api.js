@@ -32,7 +32,7 @@ import { sentence } from "./words.js";
  * @typedef {{ name: string, table: string, rows: number | null, rate: number, last_hour: number[], unsealed: number,
  *   lag_ms: number | null, bytes: number, misfits: number, consumer_count: number, slowest_consumer: Consumer | null }} StreamRow
  * @typedef {{ store: string, dir: string, free_bytes: number | null, engines: string | null, needs_key: boolean, kafka: string | null,
- *   streams: StreamRow[], views?: { name: string, sql: string, tables: [string, string][] }[] }} Listing
+ *   namespace: string, streams: StreamRow[], views?: { name: string, sql: string, tables: [string, string][] }[] }} Listing
  * @typedef {{ path: string, name: string, type: string, widened_at: number | null, is_pinned: boolean, is_renamed: boolean,
  *   misfits: number, first_misfit: number | null, mend: string | null, conversions: number,
  *   sent_as?: { format: string, offset_minutes: number } }} Column

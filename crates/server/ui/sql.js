@@ -69,7 +69,37 @@ export function splitAtLimit(sql) {
  */
 export function wordsOf(sql) {
   const tokens = [...sql.matchAll(TOKEN)].map(([token]) => token.toLowerCase());
-  return tokens.filter((token) => !/^(--|\/\*)/.test(token)).map((token) => token.replace(/^"(\w+)"$/, "$1"));
+  return tokens.filter((token) => !/^(--|\/\*)/.test(token)).map((token) => bareName(token));
+}
+
+/**
+ * Returns the name that a quoted one means if it is a stream's: `"My-app"` is the table `my_app`.
+ * @param {string} token
+ */
+function bareName(token) {
+  return /^"[\w.-]+"$/.test(token) ? token.slice(1, -1).toLowerCase().replaceAll(/[.-]/g, "_") : token;
+}
+
+/**
+ * Spells these tables by their bare names, without the namespace, so that a CTE can shadow them.
+ * @param {string} sql
+ * @param {string[]} tables
+ * @param {string} namespace
+ */
+export function withBareTables(sql, tables, namespace) {
+  const tokens = [...sql.matchAll(TOKEN)];
+  const wordAt = (/** @type {number} */ at) => bareName(tokens[at]?.[0] ?? "").toLowerCase();
+  let result = "";
+  let end = 0;
+  for (const [at, { 0: token, index }] of tokens.entries()) {
+    if (tables.includes(wordAt(at))) {
+      const isQualified = wordAt(at - 1) === "." && wordAt(at - 2) === namespace;
+      result += sql.slice(end, isQualified ? tokens[at - 2].index : index);
+      result += /[.-]/.test(token) ? quoted(wordAt(at)) : token;
+      end = index + token.length;
+    }
+  }
+  return result + sql.slice(end);
 }
 
 /**

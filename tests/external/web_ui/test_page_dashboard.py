@@ -153,6 +153,27 @@ def test_the_range_spares_lookup_tables_and_latest_views(idle: Daemon, browser: 
     expect(panel(page, "people").locator(".scope")).to_have_text("moves: all time (latest row per key)")
 
 
+def test_the_range_finds_the_events_however_a_view_spells_them(idle: Daemon, browser: Browser) -> None:
+    serve_web(idle)
+    idle.post("users", json.dumps([{"id": n, "time": ago(9000)} for n in range(2)]).encode())
+    idle.post("my-app", json.dumps([{"user_id": 1, "time": ago(minutes)} for minutes in (1, 2, 3, 9000)]).encode())
+    views = {
+        "hyphen": 'SELECT count(*) FROM "my-app" JOIN users ON user_id = id',
+        "qualified": 'SELECT count(*) FROM "default".web',
+        "nested": "SELECT count(*) FROM (web JOIN users ON user_id = id)",
+        "series": "SELECT count(id) FROM range(1) CROSS JOIN web LEFT JOIN users ON user_id = id",
+        "compared": "SELECT count(*) FROM web WHERE ms NOT IN (SELECT ms FROM web WHERE time < now() - INTERVAL 25 MINUTE) OR ms = 0.5",
+        "rate": "WITH a AS (SELECT count(*) AS n FROM web), b AS (SELECT count(*) AS n FROM my_app) SELECT 2 * a.n - b.n FROM a, b",
+    }
+    create(idle, **views)
+    page = opened(browser, dashboard(*views, range="1h"))
+    expect(page.locator(".panel dd")).to_have_text(["3"] * len(views))
+    for name in views:
+        link = panel(page, name).get_by_role("link", name="Open as query").get_attribute("href") or ""
+        [sql] = urllib.parse.parse_qs(link.partition("?")[2])["sql"]
+        assert list(json.loads(idle.ask("/v1/query", 200, "POST", sql.encode())).values()) == [3], sql
+
+
 def test_a_panel_opens_as_a_query_with_the_same_rows(idle: Daemon, browser: Browser) -> None:
     serve_web(idle, base="FROM web -- all of it", slowest="WITH w AS (FROM base) SELECT ms FROM w ORDER BY ms DESC")
     page = opened(browser, dashboard("slowest", range="1h"))
@@ -166,11 +187,11 @@ def test_a_panel_opens_as_a_query_with_the_same_rows(idle: Daemon, browser: Brow
 @pytest.mark.waits
 def test_a_link_shows_what_its_sender_saw_while_the_live_page_moves_on(idle: Daemon, browser: Browser) -> None:
     serve_web(idle, hits=HITS)
-    idle.post("web", json.dumps({"time": ago(-60)}).encode())
+    idle.post("web", json.dumps([{"time": ago(-0.5)}, {"time": ago(-60)}]).encode())
     sender = opened(browser, dashboard("hits", range="1h"))
     expect(figure(sender, "hits")).to_have_text("4")
     link = sender.get_by_role("link", name="Link to this moment").get_attribute("href") or ""
-    assert {"from", "at"} <= urllib.parse.parse_qs(link.partition("?")[2]).keys()
+    assert {"from", "to", "at"} <= urllib.parse.parse_qs(link.partition("?")[2]).keys()
 
     idle.post("web", json.dumps({"time": ago(15)}).encode())
     expect(figure(sender, "hits")).to_have_text("5")
@@ -194,7 +215,7 @@ def test_refreshes_keep_their_condition_and_pause_in_a_hidden_tab(idle: Daemon, 
     page.goto(PAGE + dashboard("hits", range="30d"))
     until(lambda: figure(page, "hits").count() and len(queries) >= 2, "it has refreshed", WAIT_SECONDS_MAX)
     for query in queries:
-        assert re.match(r"\(time >= '[\d-]+T\d\d:00:00Z' OR ", json.loads(query.post_data or "")["filters"]["web"])
+        assert re.match(r"\(time >= '[\d-]+T\d\d:00:00Z' AND time < '[\d-]+T\d\d:00:00Z' OR ", json.loads(query.post_data or "")["filters"]["web"])
 
     hide = """value => {
         Object.defineProperty(document, "hidden", { value, configurable: true });

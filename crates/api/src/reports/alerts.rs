@@ -66,7 +66,7 @@ pub struct Alert {
     pub summary: Option<String>,
     /// When it began to fire.
     pub since_unix_ms: u64,
-    /// When the last evaluation that has returned it ended.
+    /// When the last evaluation that has returned it read its tables.
     #[serde(default)]
     pub seen_unix_ms: u64,
 }

@@ -92,8 +92,8 @@ pub enum ConfigCommand {
 }
 
 #[derive(Clone, Debug, Args)]
-#[command(group(ArgGroup::new("logs").args(["dir", "log"]).multiple(true)))]
-#[command(group(ArgGroup::new("operators").args(["dir", "http"]).multiple(true)))]
+#[command(group(ArgGroup::new("logs").args(["dir", "log", "config"]).multiple(true)))]
+#[command(group(ArgGroup::new("operators").args(["dir", "http", "config"]).multiple(true)))]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command")]
 pub struct ServeArguments {
     /// The data directory for named streams; created if it does not exist

@@ -21,7 +21,7 @@ fn report(server: &TestServer, message: &str) {
     server.append("app", json!({"service": "cart", "msg": message}).to_string());
 }
 
-fn first_rule(server: &TestServer) -> Value {
+pub(crate) fn first_rule(server: &TestServer) -> Value {
     server.get("/v1/overview").expect(200).json()["alerts"][0].clone()
 }
 

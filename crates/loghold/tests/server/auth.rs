@@ -197,3 +197,11 @@ fn basic(user: &str, password: &str) -> String {
 fn next_line(response: &mut impl BufRead) -> String {
     response.lines().map(Result::unwrap).find(|line| !line.trim().is_empty()).unwrap()
 }
+
+#[test]
+fn the_tokens_may_be_an_option_while_the_directory_is_in_the_configuration_file() {
+    let server = TestServer::stopped();
+    server.write("loghold.toml", "dir = 'data'\n");
+    assert_contains(server.run("config show --config loghold.toml").stdout, "data");
+    assert_contains(server.fail(3, "serve --config loghold.toml --http-token ./missing"), "missing");
+}

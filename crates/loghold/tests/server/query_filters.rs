@@ -40,6 +40,14 @@ fn a_filter_reaches_each_use_of_its_table_and_no_other() {
     assert_eq!(pluck(&server.rows(&filtered("n < 4 -- comment")), "n"), json!([2, 3, 8]));
     assert_eq!(pluck(&server.rows(sql), "n"), json!([4, 7, 8]));
     assert_contains(server.query(&filtered("nothing = 1")).expect(400).detail(), "nothing");
+    for (filters, cause) in
+        [(json!({"total": "true"}), "no stream"), (json!({"my-app": "true", "my_app": "true"}), "the same")]
+    {
+        assert_contains(
+            server.query(&json!({"sql": sql, "filters": filters}).to_string()).expect(400).detail(),
+            cause,
+        );
+    }
 }
 
 #[test]

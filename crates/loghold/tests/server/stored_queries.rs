@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use crate::alerts::first_rule;
 use crate::harness::webhook::Webhook;
 use crate::harness::{TestServer, assert_contains, pluck, text, wait_until};
 use crate::views::create;
@@ -34,19 +35,50 @@ fn a_rule_on_lines_fails_after_a_parsing_pin_until_it_is_reloaded_with_the_rewri
         text(&hook.expect(&["firing LogholdAlertRuleFailed"])[0]["text"]),
         "the schema of web has changed",
     );
-    let evaluated =
-        || server.get("/v1/overview").expect(200).json()["alerts"][0]["evaluated_unix_ms"].as_u64();
+    let evaluated = || first_rule(&server)["evaluated_unix_ms"].as_u64();
     let first = evaluated();
     wait_until("the rule has run again", || evaluated() > first);
     server.wait_conditions(&["alert_rule_failing"]);
 
+    server.reload(&config("_text"));
+    wait_until("the reload is refused", || {
+        first_rule(&server)["error"].to_string().contains("edit the rule's SQL")
+    });
     server.reload(&config(between(&warning, "write ", " instead")));
     hook.expect(&["resolved LogholdAlertRuleFailed"]);
     server.assert_healthy();
-    assert_eq!(
-        pluck(&server.get("/v1/overview").expect(200).json()["alerts"][0]["firing"], "value"),
-        json!(["1"])
+    assert_eq!(pluck(&first_rule(&server)["firing"], "value"), json!(["1"]));
+}
+
+#[test]
+fn a_rule_is_protected_if_it_has_too_many_rows_or_has_skipped_its_scan_and_a_reload_accepts_the_change() {
+    let (server, hook) = (TestServer::start_with_empty_config(""), Webhook::start());
+    server.append_numbers("t", 0..120);
+    let config = hook.rule("at_night", "SELECT n FROM t WHERE epoch(now()) < 0")
+        + &hook.rule("many", "SELECT n FROM t");
+    server.reload(&config);
+    server.wait_conditions(&["alert_rule_failing"]);
+    wait_until("the rule has run", || first_rule(&server)["evaluated_unix_ms"].is_u64());
+
+    let warning = server.run("stream pin t n text").stderr;
+    assert!(
+        warning.contains("the alert rule at_night") && warning.contains("the alert rule many"),
+        "{warning}"
     );
+    wait_until("the rule fails", || first_rule(&server)["error"].is_string());
+    server.reload(&config);
+    wait_until("the rule works", || first_rule(&server)["error"].is_null());
+}
+
+#[test]
+fn an_alert_outlasts_the_widening_of_its_label() {
+    let (server, hook) = (TestServer::start_with_empty_config(""), Webhook::start());
+    server.append_numbers("t", [7]);
+    server.reload(&hook.rule("each", "SELECT n FROM t"));
+    hook.expect(&["firing each"]);
+    server.append("t", r#"{"n":1.5}"#);
+    hook.expect(&["firing each"]);
+    assert_eq!(pluck(&first_rule(&server)["firing"], "labels"), json!([{"n": "1.5"}, {"n": "7"}]));
 }
 
 #[test]
@@ -65,9 +97,10 @@ fn a_rule_that_reads_a_dropped_column_through_a_view_is_not_resolved() {
 #[test]
 fn each_rewrite_gives_a_view_its_earlier_result() {
     let server = TestServer::start("");
-    server.append("t", r#"{"Code":7,"req":{"line":"a=1 b=2"},"other":1}"#);
+    server.append("t", r#"{"Code":7,"req":{"line":"a=1 b=2"},"other":1,"zip":"007"}"#);
     create(&server, "untouched", "SELECT other FROM t");
-    for (column, pin, end) in [("code", "Code text", "; `"), ("req.line", "req.line 'fields(logfmt)'", "; `")]
+    for (column, pin) in
+        [("code", "Code text"), ("req.line", "req.line 'fields(logfmt)'"), ("zip", "zip long")]
     {
         create(&server, "v", &format!("SELECT {column} AS x FROM t"));
         let before = server.rows("FROM v");
@@ -75,7 +108,7 @@ fn each_rewrite_gives_a_view_its_earlier_result() {
         assert!(warning.contains("changes the view v:") && !warning.contains("untouched"), "{warning}");
         assert_ne!(server.rows("FROM v"), before);
         assert_eq!(
-            server.rows(&format!("SELECT {} AS x FROM t", between(&warning, ", write ", end))),
+            server.rows(&format!("SELECT {} AS x FROM t", between(&warning, ", write ", "; `"))),
             before
         );
     }

@@ -2,8 +2,6 @@
 //!
 //! A query is known by the top-level columns that it reads, so a pin within a struct concerns all readers of that struct.
 
-use std::collections::BTreeSet;
-
 use crate::inference::kind::Kind;
 use crate::inference::names::TEXT;
 use crate::inference::pins::Pin;
@@ -21,14 +19,14 @@ impl Shape {
     }
 
     /// Returns how a pin changes the result of a query, and how to rewrite that. The query reads the top-level columns with
-    /// the SQL names in `read`. Returns `None` if the result stays.
-    pub fn effect_on_reader(&self, pin: &Pin, read: &BTreeSet<String>) -> Option<String> {
+    /// an SQL name that `is_read` accepts. Returns `None` if the result stays.
+    pub fn effect_on_reader(&self, pin: &Pin, is_read: impl Fn(&str) -> bool) -> Option<String> {
         let pin = self.with_keys(pin.clone());
         if !self.is_rewritten_by(&pin) {
             return None;
         }
         let columns = self.with_unused_pins();
-        let mut read_columns = columns.root.fields.iter().filter(|column| read.contains(&column.name));
+        let mut read_columns = columns.root.fields.iter().filter(|column| is_read(&column.name));
 
         let replaced = self.pin_on(&pin.path);
         let effect = if pin.parses_lines() || replaced.is_some_and(Pin::parses_lines) {
@@ -41,7 +39,7 @@ impl Shape {
 
         effect.or_else(|| {
             let changed: &[&str] = if pin.is_dropped() { &[REST, EXACT, RAW] } else { &[REST, EXACT] };
-            let name = changed.iter().find(|name| read.contains(**name))?;
+            let name = changed.iter().find(|name| is_read(name))?;
             Some(format!("{name} has other values of {}: check how the query uses it", pin.path()))
         })
     }
@@ -54,30 +52,28 @@ impl Shape {
             return format!("{path} is dropped: remove it from the query");
         }
         if pin.parser().is_some() {
-            let keys =
-                pin.path.iter().map(|key| format!("'{}'", key.replace('\'', "''"))).collect::<Vec<_>>();
-            let (last, parents) = keys.split_last().map_or(("", &[][..]), |(last, parents)| (last, parents));
-            let parents: String = parents.iter().flat_map(|key| ["->", key]).collect();
             return format!(
-                "{path} is split into fields: for the whole string, write ({EXACT}{parents}->>{last})"
+                "{path} is split into fields: for the whole string, write {}",
+                json_path(EXACT, &pin.path)
             );
         }
 
-        match column.map(|column| column.kind) {
-            Some(Kind::Struct) if pin.is_auto() => {
-                format!("{path} is a string again, without fields: search it as text")
+        let before = column.map(|column| column.kind);
+        if before == Some(Kind::Struct) && pin.is_auto() {
+            return format!("{path} is a string again, without fields: search it as text");
+        }
+        let after = pin.type_text();
+        let advice = match pin.kind() {
+            Kind::Date | Kind::Time | Kind::LocalTime => {
+                "compare it with such values, or print it with strftime or AT TIME ZONE"
             }
-            Some(before)
-                if !pin.is_auto()
-                    && before != pin.kind()
-                    && let Some(sql) = sql_type_of(before) =>
-            {
-                let after = pin.kind();
-                format!(
-                    "{path} changes from {before} to {after}: for the earlier type, write TRY_CAST({name} AS {sql})"
-                )
+            _ => "check how the query uses it",
+        };
+        match before.and_then(|before| Some((before, rewrite(pin, &name, before)?))) {
+            Some((before, sql)) => {
+                format!("{path} changes from {before} to {after}: for the earlier values, write {sql}")
             }
-            _ => format!("{path} gets the type {}: check how the query uses it", pin.type_text()),
+            None => format!("{path} gets the type {after}: {advice}"),
         }
     }
 
@@ -103,6 +99,29 @@ fn effect_of_line_pin(pin: &Pin, column: &Node) -> Option<String> {
         }
         _ => None,
     }
+}
+
+/// Returns the SQL for the values that the column `name` had before a pin, if there is any.
+fn rewrite(pin: &Pin, name: &str, before: Kind) -> Option<String> {
+    let sql_type = sql_type_of(before).filter(|_| !pin.is_auto() && before != pin.kind())?;
+    match (before, pin.kind()) {
+        (_, Kind::Text) => Some(format!("TRY_CAST({name} AS {sql_type})")),
+        // `_exact` lacks the spellings that the column can print again.
+        (_, Kind::Date | Kind::Time | Kind::LocalTime | Kind::Json | Kind::Struct | Kind::List) => None,
+        _ => {
+            let [exact, rest] = [EXACT, REST].map(|column| json_path(column, &pin.path));
+            Some(format!("TRY_CAST(coalesce({exact}, {rest}, {name}::VARCHAR) AS {sql_type})"))
+        }
+    }
+}
+
+/// Returns the SQL for the text at a path within a JSON column.
+fn json_path(column: &str, path: &[String]) -> String {
+    let step = |(index, key): (usize, &String)| {
+        let arrow = if index + 1 == path.len() { "->>" } else { "->" };
+        format!("{arrow}'{}'", key.replace('\'', "''"))
+    };
+    format!("({column}{})", path.iter().enumerate().map(step).collect::<String>())
 }
 
 fn sql_type_of(kind: Kind) -> Option<String> {

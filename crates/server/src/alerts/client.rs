@@ -103,7 +103,8 @@ fn without_url(response: &str, url: &Url) -> String {
     let parts =
         [url.username(), url.password().unwrap_or_default(), url.path(), url.query().unwrap_or_default()];
     let decoded = parts.map(|part| percent_encoding::percent_decode_str(part).decode_utf8_lossy());
-    let words = decoded.iter().flat_map(|part| part.split(['/', '&', '=', '+', ':', '@', ' ']));
+    let spellings = parts.into_iter().chain(decoded.iter().map(AsRef::as_ref));
+    let words = spellings.flat_map(|part| part.split(['/', '&', '=', '+', ':', '@', ' ']));
     let mut secrets: Vec<&str> = words.filter(|word| word.len() >= SECRET_BYTES_MIN).collect();
     secrets.extend(url.password().filter(|password| !password.is_empty()));
     secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
@@ -122,7 +123,7 @@ mod tests {
     fn a_response_shows_no_part_of_the_url_in_any_encoding() {
         let url = "https://bot:pw@example.com/api/T0KEN-1?sig=abcdef%2Bghijkl".parse().unwrap();
         let response = "no\n hook \\/api\\/T0KEN-1 for pw: abcdef%2Bghijkl abcdef+ghijkl";
-        assert_eq!(without_url(response, &url), "no hook \\/api\\/*** for ***: ***%2B*** ***+***");
+        assert_eq!(without_url(response, &url), "no hook \\/api\\/*** for ***: *** ***+***");
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use api::reports::alerts::{Alert, Labels};
-use host::locked;
+use host::{locked, unix_ms};
 use query_wire::{QueryError, QueryErrorKind, ResultColumn};
 use streams::Streams;
 use tokio::sync::mpsc::Receiver;
@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::alerts::outbox::now_unix_ms;
 use crate::alerts::rule::{ALERTS_MAX, Evaluation, Rule};
-use crate::query::{ResultPiece, TablesRead};
+use crate::query::{QueryTrace, ResultPiece, TablesRead};
 
 /// Rows with the same labels are one alert, so a result may have many.
 const RESULT_BYTES_MAX: usize = 16 << 20;
@@ -39,6 +39,7 @@ impl<F: Fn(&str) -> Option<RunningQuery> + Clone + Send + Sync + 'static> QueryR
 pub(crate) struct RunningQuery {
     pub(crate) pieces: Receiver<ResultPiece>,
     pub(crate) tables: Arc<Mutex<TablesRead>>,
+    pub(crate) trace: Arc<Mutex<QueryTrace>>,
     pub(crate) streams: Streams,
 }
 
@@ -74,10 +75,12 @@ async fn evaluate(sql: &str, run_query: &impl QueryRunner) -> Option<Evaluation>
         result = collect(&mut query.pieces).await;
     }
     let tables = locked(&query.tables).clone();
-    let mut evaluation =
-        Evaluation { stream: tables.first_stream(&query.streams), tables, ..Evaluation::default() };
+    let QueryTrace { columns, opened_at } = std::mem::take(&mut *locked(&query.trace));
+    let stream = tables.first_stream(&query.streams);
+    let mut evaluation = Evaluation { tables, columns, stream, ..Evaluation::default() };
+    let seen_unix_ms = opened_at.map_or_else(now_unix_ms, unix_ms);
     let error = match result {
-        Ok(lines) => add_alerts(&mut evaluation, &lines).err(),
+        Ok(lines) => add_alerts(&mut evaluation, &lines, seen_unix_ms).err(),
         Err(QueryError { what, hint: Some(hint), .. }) => Some(format!("{what}; {hint}")),
         Err(error) => Some(error.what),
     };
@@ -98,7 +101,7 @@ async fn collect(pieces: &mut Receiver<ResultPiece>) -> Result<Vec<u8>, QueryErr
 }
 
 /// Of the rows with the same labels, the first one counts. The rows before an error stay alerts.
-fn add_alerts(evaluation: &mut Evaluation, result: &[u8]) -> Result<(), String> {
+fn add_alerts(evaluation: &mut Evaluation, result: &[u8], seen_unix_ms: u64) -> Result<(), String> {
     let too_many = || format!("the query returns too many rows: group them into at most {ALERTS_MAX}");
     let mut lines = result.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
     let columns: Vec<ResultColumn> =
@@ -107,13 +110,8 @@ fn add_alerts(evaluation: &mut Evaluation, result: &[u8]) -> Result<(), String> 
     let now_ms = now_unix_ms();
     for line in lines {
         let cells: Vec<Option<String>> = serde_json::from_slice(line).map_err(|_| too_many())?;
-        let mut alert = Alert {
-            labels: Labels::new(),
-            value: None,
-            summary: None,
-            since_unix_ms: now_ms,
-            seen_unix_ms: now_ms,
-        };
+        let mut alert =
+            Alert { labels: Labels::new(), value: None, summary: None, since_unix_ms: now_ms, seen_unix_ms };
         for (column, cell) in columns.iter().zip(cells) {
             let Some(text) = cell.filter(|text| !text.is_empty()) else { continue };
             match column.name.to_ascii_lowercase().as_str() {

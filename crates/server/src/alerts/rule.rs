@@ -44,10 +44,17 @@ pub(super) struct State {
     evaluated_unix_ms: Option<u64>,
     pub(super) webhook: Outbox,
     pub(super) peers: Vec<Peer>,
-    /// What the last complete evaluation has read.
+    /// What the evaluations of this SQL have read.
     columns: ColumnsRead,
-    /// How a pin has changed the query's result since. The rule fails until the next reload.
-    schema_change: Option<String>,
+    schema_change: Option<SchemaChange>,
+}
+
+/// How a pin has changed the query's result. The rule fails until it is reloaded.
+#[derive(Debug)]
+struct SchemaChange {
+    effect: String,
+    /// A reload with the same SQL accepts the change, unless that would resolve an alert.
+    is_reloaded: bool,
 }
 
 /// One Alertmanager.
@@ -66,6 +73,7 @@ pub(super) struct Evaluation {
     /// Why `alerts` may be incomplete.
     pub(super) error: Option<String>,
     pub(super) tables: TablesRead,
+    pub(super) columns: ColumnsRead,
     pub(super) stream: Option<String>,
 }
 
@@ -108,13 +116,13 @@ impl Rule {
         state.update_peers();
         if previous.sql != config.sql {
             state.tables = TablesRead::default();
-        }
-        // A change that the rule has not reported yet outlasts a reload of the same query.
-        let had_schema_change = state.schema_change.take().is_some();
-        if had_schema_change || previous.sql != config.sql {
             state.columns = ColumnsRead::default();
+            state.schema_change = None;
         }
-        if previous != *config || had_schema_change {
+        if let Some(change) = &mut state.schema_change {
+            change.is_reloaded = true;
+        }
+        if previous != *config || state.schema_change.is_some() {
             self.evaluation_due.notify_one();
             self.publish(&mut state);
         }
@@ -137,18 +145,10 @@ impl Rule {
 
     /// Only a complete result resolves alerts. A failure is an alert of its own.
     pub(super) fn update(&self, evaluation: Evaluation, now_ms: u64) {
-        let Evaluation { mut alerts, error, mut tables, stream } = evaluation;
-        let columns = std::mem::take(&mut tables.columns);
+        let Evaluation { alerts, error, tables, columns, stream } = evaluation;
         let mut state = self.state();
-        if state.schema_change.is_none() {
-            let advice = "rewrite the rule if necessary, and reload the configuration";
-            state.schema_change =
-                state.columns.change_until(&columns).map(|change| format!("{change}; {advice}"));
-        }
-        let error = state.schema_change.clone().or(error);
-        for alert in alerts.values_mut() {
-            alert.seen_unix_ms = now_ms;
-        }
+        let alerts = state.with_known_labels(&alerts);
+        let error = state.check_schemas(columns, error.is_none().then_some(&alerts)).or(error);
 
         state.evaluated_unix_ms = Some(now_ms);
         state.stream = stream.or_else(|| state.stream.take());
@@ -167,7 +167,6 @@ impl Rule {
             state.fire(Key::Failure, failure);
         } else {
             state.tables = tables;
-            state.columns = columns;
             state.firing.retain(|key, _| matches!(key, Key::Row(labels) if alerts.contains_key(labels)));
         }
         for (labels, alert) in alerts {
@@ -247,6 +246,59 @@ impl Rule {
 impl State {
     pub(super) fn peer_mut(&mut self, url: &SecretUrl) -> Option<&mut Peer> {
         self.peers.iter_mut().find(|peer| peer.url == *url)
+    }
+
+    /// Returns why a pin makes the rule fail, if one does. There are no `alerts` if the query has failed.
+    fn check_schemas(
+        &mut self,
+        columns: ColumnsRead,
+        alerts: Option<&BTreeMap<Labels, Alert>>,
+    ) -> Option<String> {
+        if self.schema_change.is_none() {
+            let change = self.columns.change_until(&columns);
+            self.schema_change = change.map(|effect| SchemaChange { effect, is_reloaded: false });
+        }
+
+        let is_kept = |key: &Key| match key {
+            Key::Row(labels) => alerts.is_some_and(|alerts| alerts.contains_key(labels)),
+            _ => true,
+        };
+        if let Some(SchemaChange { effect, is_reloaded }) = &self.schema_change {
+            if !is_reloaded {
+                return Some(format!(
+                    "{effect}; rewrite the rule if necessary, and reload the configuration"
+                ));
+            }
+            if !self.firing.keys().all(is_kept) {
+                return Some(format!(
+                    "{effect}; that would resolve alerts, so edit the rule's SQL, and reload"
+                ));
+            }
+        }
+
+        self.schema_change = None;
+        self.columns.extend(columns, alerts.is_none());
+        None
+    }
+
+    /// An alert keeps its labels if a column of integers is widened, so that `7` becomes `7.0`.
+    fn with_known_labels(&self, alerts: &BTreeMap<Labels, Alert>) -> BTreeMap<Labels, Alert> {
+        let narrowed = |value: &str| match value.split_once('.') {
+            Some((whole, zeros))
+                if whole.parse::<i64>().is_ok() && zeros.bytes().all(|byte| byte == b'0') =>
+            {
+                whole.to_owned()
+            }
+            _ => value.to_owned(),
+        };
+        let is_firing = |labels: &Labels| self.firing.contains_key(&Key::Row(labels.clone()));
+        let relabel = |(labels, alert): (&Labels, &Alert)| {
+            let known: Labels = labels.iter().map(|(name, value)| (name.clone(), narrowed(value))).collect();
+            let is_widened = is_firing(&known) && !is_firing(labels) && !alerts.contains_key(&known);
+            let labels = if is_widened { known } else { labels.clone() };
+            (labels.clone(), Alert { labels, ..alert.clone() })
+        };
+        alerts.iter().map(relabel).collect()
     }
 
     /// Its URL is a secret, so one of several peers is known by its position.

@@ -15,6 +15,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::sync::mpsc::Receiver;
 
+use crate::auth::permissions::Scope;
 use crate::http::response::{Problem, abort_error, streaming_response, text};
 use crate::http::routing::context::RequestContext;
 use crate::http::routing::headers::accepted_media_types;
@@ -59,15 +60,24 @@ pub(super) async fn run_query(
     let (body, _reservation) =
         read_decompressed(&server.read_requests, &headers, body, BODY_BYTES_MAX).await?;
 
+    // The request body is dropped after parsing, so its memory reservation also covers the parsed query.
+    let (query, filters) = parse_query(&body, format)?;
+    drop(body);
+    let is_stream = |table: &str| {
+        server
+            .streams
+            .name_of_table(table)
+            .is_some_and(|stream| sender.permissions.allows(Scope::Read, &stream))
+    };
+    if let Some(table) = filters.tables().find(|table| !is_stream(table)) {
+        return Err(Problem::invalid(format!("the filter {table} names no stream that this token may read")));
+    }
+
     let mut tables = QueryTables::new(&server.streams, &server.catalog, now.s3.files(), sender.permissions);
+    tables.filters = filters;
     if matches!(params.cache, Some(BoolParam(false))) {
         tables.bypass_cache();
     }
-
-    // The request body is dropped after parsing, so its memory reservation also covers the parsed query.
-    let (query, filters) = parse_query(&body, format)?;
-    tables.filters = filters;
-    drop(body);
     let mut frames = server.queries.start(query, tables, server.shutdown_signal());
     let content_type = if matches!(format, Format::Csv | Format::Sheet) {
         "text/csv; charset=utf-8"
@@ -159,7 +169,9 @@ fn parse_query(body: &[u8], format: Format) -> Result<(Query, RowFilters), Probl
     let as_of = as_of.as_deref().map(parse_as_of).transpose()?;
     let protocol =
         Protocol::Http { parameters, format, now_micros: as_of.map(|time| time.timestamp_micros()) };
-    Ok((Query { sql, protocol }, RowFilters::new(as_of, filters)))
+    let filters = RowFilters::new(as_of, filters)
+        .ok_or_else(|| Problem::invalid("two filters name the same stream"))?;
+    Ok((Query { sql, protocol }, filters))
 }
 
 /// The engine's clock counts nanoseconds, which end in the year 2262.

@@ -11,25 +11,37 @@ pub(crate) struct ColumnsRead(BTreeMap<String, TableRead>);
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct TableRead {
     shape: Shape,
-    /// The SQL names of top-level columns.
-    names: BTreeSet<String>,
+    /// The SQL names of top-level columns. `None` if the optimizer has removed the scan, as for a condition on the time
+    /// of day. Another run may then read any column.
+    names: Option<BTreeSet<String>>,
 }
 
 impl ColumnsRead {
     pub(super) fn add_table(&mut self, table: &str, shape: &Shape) {
-        self.0.insert(table.to_owned(), TableRead { shape: shape.clone(), names: BTreeSet::new() });
+        self.0.insert(table.to_owned(), TableRead { shape: shape.clone(), names: None });
     }
 
     pub(super) fn add_columns(&mut self, table: &str, names: Vec<String>) {
         if let Some(read) = self.0.get_mut(table) {
-            read.names.extend(names);
+            read.names.get_or_insert_default().extend(names);
+        }
+    }
+
+    /// Adds what a `later` run has read. One that has failed tells only of the tables that it has scanned.
+    pub(crate) fn extend(&mut self, later: ColumnsRead, has_failed: bool) {
+        self.0.retain(|table, _| has_failed || later.0.contains_key(table));
+        for (table, mut read) in later.0.into_iter().filter(|(_, read)| !has_failed || read.names.is_some()) {
+            if let Some(earlier) = self.0.remove(&table).and_then(|earlier| earlier.names) {
+                read.names.get_or_insert_default().extend(earlier);
+            }
+            self.0.insert(table, read);
         }
     }
 
     /// Returns how a pin would change the query's result, with the rewrite, or `None` if it would not.
     pub(crate) fn effect_of(&self, table: &str, pin: &Pin) -> Option<String> {
         let read = self.0.get(table)?;
-        read.shape.effect_on_reader(pin, &read.names)
+        read.shape.effect_on_reader(pin, |name| read.names.as_ref().is_none_or(|names| names.contains(name)))
     }
 
     /// Returns how the pins that a `later` run of the query saw have changed its result.

@@ -49,7 +49,7 @@ use crate::query::reads::{FileReads, RESERVED_READS};
 pub(crate) use crate::query::row_filters::RowFilters;
 use crate::query::scan_totals::ScanTotals;
 use crate::query::short_lane::{SLICE_MIN, ShortLane, Turn, Usage};
-pub(crate) use crate::query::tables::{QueryTables, TablesRead};
+pub(crate) use crate::query::tables::{QueryTables, QueryTrace, TablesRead};
 
 /// The memory that the server reserves per query, for file reads in progress and for results on their way to the
 /// client.

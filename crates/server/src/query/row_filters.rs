@@ -14,11 +14,19 @@ pub(crate) struct RowFilters {
 }
 
 impl RowFilters {
-    /// The keys of `conditions` are the names of streams or of their tables.
-    pub(crate) fn new(as_of: Option<DateTime<Utc>>, conditions: BTreeMap<String, String>) -> RowFilters {
-        let conditions =
+    /// The keys of `conditions` are the names of streams or of their tables. Returns `None` if two mean the same.
+    pub(crate) fn new(
+        as_of: Option<DateTime<Utc>>,
+        conditions: BTreeMap<String, String>,
+    ) -> Option<RowFilters> {
+        let count = conditions.len();
+        let conditions: BTreeMap<_, _> =
             conditions.into_iter().map(|(name, condition)| (table_of(&name), condition)).collect();
-        RowFilters { as_of, conditions }
+        (conditions.len() == count).then_some(RowFilters { as_of, conditions })
+    }
+
+    pub(crate) fn tables(&self) -> impl Iterator<Item = &String> {
+        self.conditions.keys()
     }
 
     /// Returns the condition for the table of a stream.

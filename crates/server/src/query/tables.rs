@@ -4,9 +4,10 @@
 use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
+use std::time::SystemTime;
 
 use bytes::Bytes;
-use host::locked;
+use host::{Clock, locked};
 use query_wire::{
     AGGREGATES_BYTES_MAX, AggregatesKey, ColumnBounds, DataFile, EngineRequest, PAYLOAD_BYTES_MAX,
     QueryError, QueryErrorKind, READ_RANGES_MAX, TableList, TableSnapshot,
@@ -50,8 +51,8 @@ pub(crate) struct QueryTables {
     /// What the catalog has told the client, if that is one of the `PostgreSQL` port.
     pub(crate) descriptions: Option<Arc<Descriptions>>,
     pub(crate) filters: RowFilters,
-    /// Whether [`TablesRead::columns`] is filled.
-    pub(crate) tracks_columns: bool,
+    /// Filled only for a stored query.
+    pub(crate) trace: Option<Arc<Mutex<QueryTrace>>>,
 }
 
 /// What a query has read, which decides who else may see its result.
@@ -60,7 +61,14 @@ pub(crate) struct TablesRead {
     tables: BTreeSet<TableKey>,
     /// Whether it has the names or the schemas of all tables.
     has_catalog: bool,
+}
+
+/// What a run of a stored query has seen.
+#[derive(Debug, Default)]
+pub(crate) struct QueryTrace {
     pub(crate) columns: ColumnsRead,
+    /// When it has opened its last table. It has seen no row that was appended later.
+    pub(crate) opened_at: Option<SystemTime>,
 }
 
 impl TablesRead {
@@ -114,7 +122,7 @@ impl QueryTables {
             draft: None,
             descriptions: None,
             filters: RowFilters::default(),
-            tracks_columns: false,
+            trace: None,
         }
     }
 
@@ -317,8 +325,12 @@ impl QueryTables {
 
         let table = self.open(&key).await?.ok_or_else(not_found)?;
         locked(&self.read).tables.insert(key.clone());
-        if let Some(shape) = table.shape().filter(|_| self.tracks_columns && self.is_local(&key)) {
-            locked(&self.read).columns.add_table(&key.1, shape);
+        if let Some(trace) = &self.trace {
+            let mut trace = locked(trace);
+            trace.opened_at = Some(Clock::system().wall());
+            if let Some(shape) = table.shape().filter(|_| self.is_local(&key)) {
+                trace.columns.add_table(&key.1, shape);
+            }
         }
         let table = Arc::new(table);
         let number = {
@@ -370,8 +382,8 @@ impl QueryTables {
             )
         };
         let (key, table) = locked(&self.open).get(number).cloned().ok_or_else(unknown)?;
-        if self.tracks_columns && self.is_local(&key) {
-            locked(&self.read).columns.add_columns(&key.1, names);
+        if let Some(trace) = self.trace.as_ref().filter(|_| self.is_local(&key)) {
+            locked(trace).columns.add_columns(&key.1, names);
         }
         let list = move || {
             table.files(&columns).into_iter().map(|file| describe_file(&table.location, &file)).unzip()

@@ -7,7 +7,7 @@ import { HOUR, MINUTE, parseClockText, SECOND } from "../explore/times.js";
 /**
  * @typedef {object} Period Which rows the panels read.
  * @property {number} fromMs Negative infinity for all time.
- * @property {number} toMs Infinity for an open end, which includes the events of a sender whose clock is ahead.
+ * @property {number} toMs Infinity for an open end.
  * @property {number} atMs Rows that were appended later are hidden, so all panels show the same moment.
  * @property {boolean} isLive
  */
@@ -16,8 +16,11 @@ const PATH = "#/dashboard";
 
 export const DEFAULT_RANGE = "24h";
 
-/** The start of a relative range moves in the longest of these steps that is at most 1% of the range. */
+/** A relative range moves in the longest of these steps that is at most 1% of the range. */
 const STEPS_MS = [HOUR, 10 * MINUTE, MINUTE, 10 * SECOND];
+
+/** A relative range includes the events of a sender whose clock is ahead by this much. */
+const CLOCK_SKEW_MS = MINUTE;
 
 export function isDashboardInAddress() {
   return location.hash.split("?")[0] === PATH;
@@ -54,7 +57,8 @@ export function periodOf(options, nowMs) {
 
   // While the condition stays the same, the server reuses its partial aggregates even for the file that the start cuts.
   const step = STEPS_MS.find((ms) => ms <= range.lengthMs / 100) ?? SECOND;
-  return { fromMs: Math.floor((atMs - range.lengthMs) / step) * step, toMs: Infinity, atMs, isLive };
+  const fromMs = Math.floor((atMs - range.lengthMs) / step) * step;
+  return { fromMs, toMs: Math.ceil((atMs + CLOCK_SKEW_MS) / step) * step, atMs, isLive };
 }
 
 /**

@@ -70,9 +70,11 @@ export class Panel {
   /**
    * @param {import("../api.js").Rows} result
    * @param {string} sql The view's query.
+   * @param {[number, number] | null} span
    */
-  showResult(result, sql) {
-    const drawn = JSON.stringify([result, sql, showsLocalTime()]);
+  showResult(result, sql, span) {
+    const chart = panelChart(result);
+    const drawn = JSON.stringify([result, sql, showsLocalTime(), chart && span]);
     // A refresh waits while somebody copies a value.
     const selection = getSelection();
     const isSelected = selection?.type === "Range" && this.#body.contains(selection.anchorNode);
@@ -85,11 +87,10 @@ export class Panel {
 
     const { columns, rows, hasMore } = result;
     const areNumbers = columns.length <= NUMBERS_MAX && columns.every(({ type }) => kindOf(type) === "number");
-    const chart = panelChart(result);
     const shown = chart ? rows.length : Math.min(rows.length, TABLE_ROWS_MAX);
     const cut = hasMore || shown < rows.length ? [`Only the first ${number(shown)} rows are shown.`] : [];
     this.#notes.textContent = [...cut, ...(chart?.notes ?? [])].join(" ");
-    drawChartIn(this.#chart, chart, sql);
+    drawChartIn(this.#chart, chart && { ...chart, span }, sql);
 
     if (chart) {
       this.#body.replaceChildren();
@@ -120,12 +121,14 @@ export class Panel {
 }
 
 /**
- * A list of events, such as the slowest requests, would be a chart with a series for each row. It stays a table.
+ * A list of events, such as the slowest requests, would be a chart with a series for nearly each row. It stays a table.
  * @param {import("../api.js").Rows} result
  */
 function panelChart(result) {
   const chart = chartOf(result);
-  return chart && (chart.keys.length === 1 || chart.series.some(({ values }) => values.size > 1)) ? chart : null;
+  const sizes = chart?.series.map(({ values }) => values.size) ?? [];
+  const meanSize = sizes.reduce((sum, size) => sum + size, 0) / sizes.length;
+  return chart?.keys.length === 1 || meanSize >= 1.5 ? chart : null;
 }
 
 /** @param {import("../api.js").Rows} result */

@@ -6,7 +6,7 @@ import { fieldsOfStream } from "../explore/fields.js";
 import { rangeConditions } from "../explore/range.js";
 import { eventTime } from "../explore/roles.js";
 import { mayHaveChart } from "../explore/series.js";
-import { quoted, splitAtLimit } from "../sql.js";
+import { quoted, splitAtLimit, withBareTables } from "../sql.js";
 import { absolute } from "./address.js";
 import { nestedViews, sourcesOf } from "./sources.js";
 
@@ -18,6 +18,7 @@ import { nestedViews, sourcesOf } from "./sources.js";
  * @typedef {object} Plan
  * @property {Record<string, string>} filters The condition for each table.
  * @property {string} scope Says which streams and columns the range applies to.
+ * @property {[number, number] | null} span The range in milliseconds, if it applies.
  * @property {string | null} href Opens the same rows in the SQL editor.
  */
 
@@ -26,7 +27,11 @@ export const TABLE_ROWS_MAX = 100;
 /** A month of hourly buckets for a dozen series. */
 const CHART_ROWS_MAX = 10_000;
 
-const EXEMPTIONS = { lookup: "lookup table", latest: "latest row per key" };
+const EXEMPTIONS = {
+  lookup: "lookup table",
+  latest: "latest row per key",
+  compared: "the view compares its own periods",
+};
 
 /**
  * @param {import("./sources.js").View} view
@@ -53,10 +58,11 @@ export async function planOf(view, { listing, period, streams }) {
 
   // The SQL editor is on the page of a stream.
   const stream = sources[0]?.stream ?? listing.streams[0]?.name;
-  const sql = editableSql(nestedViews(view, listing.views ?? []), filters);
+  const sql = editableSql(nestedViews(view, listing.views ?? []), filters, listing.namespace);
   return {
     filters: Object.fromEntries(filters),
     scope: scopes.join(" · ") || "The time range does not apply.",
+    span: filters.size > 0 ? [period.fromMs, Number.isFinite(period.toMs) ? period.toMs : period.atMs] : null,
     href: stream ? addressOf(stream, { sql, at: period.isLive ? null : absolute(period).at }) : null,
   };
 }
@@ -77,15 +83,18 @@ export function fetchView({ name }, { filters }, period, signal) {
  * Returns one query with the panel's result. CTEs shadow the filtered tables, and the views, which would bypass those.
  * @param {import("./sources.js").View[]} views The panel's own is the last.
  * @param {Map<string, string>} filters
+ * @param {string} namespace
  */
-function editableSql(views, filters) {
+function editableSql(views, filters, namespace) {
   const own = views[views.length - 1];
   if (filters.size === 0) {
     return own.sql;
   }
 
   const ctes = [...filters].map(([table, where]) => `${quoted(table)} AS (FROM ${quoted(table)} WHERE ${where})`);
-  for (const { name, sql } of views) {
+  const shadowed = [...filters.keys(), ...views.map(({ name }) => name)];
+  for (const { name, sql: stored } of views) {
+    const sql = withBareTables(stored, shadowed, namespace);
     const { body, limit } = splitAtLimit(sql) ?? { body: sql, limit: "" };
     ctes.push(`${quoted(name)} AS (\n${`${body}\n${limit}`.trim()}\n)`);
   }

@@ -103,7 +103,7 @@ export class Refresher {
       const plan = await planOf(view, round);
       signal.throwIfAborted();
       panel.showPlan(plan);
-      panel.showResult(await fetchView(view, plan, round.period, signal), view.sql);
+      panel.showResult(await fetchView(view, plan, round.period, signal), view.sql, plan.span);
     } catch (error) {
       if (signal.aborted) {
         return;

@@ -93,7 +93,8 @@ function lines({ legend }, chart, sql) {
     const dots = { size: 5, fill: stroke, filter: (_plot, _series, showsAll) => (showsAll ? null : alone) };
     return { label: oneLine(label), stroke, width: 1.5, value: valueText, points: dots };
   });
-  const [first, last] = [points[0].ms, points[points.length - 1].ms];
+  const ends = [points[0].ms, points[points.length - 1].ms, ...(chart.span ?? [])];
+  const [first, last] = [Math.min(...ends), Math.max(...ends)];
   const margin = (last - first) / 100 || 60_000;
   return {
     data: [points.map(({ ms }) => ms), ...values],

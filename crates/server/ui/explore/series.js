@@ -7,7 +7,8 @@ import { DAY, HOUR, MINUTE, millisecondsOf, SECOND } from "./times.js";
 /**
  * @typedef {(string | null)[]} Row
  * @typedef {{ label: string, measure: number, values: Map<string | null, number> }} Series Its values by time or category.
- * @typedef {{ x: import("../api.js").Heading, keys: (string | null)[], series: Series[], notes: string[] }} Chart
+ * @typedef {{ x: import("../api.js").Heading, keys: (string | null)[], series: Series[], notes: string[],
+ *   span?: [number, number] | null }} Chart Its time axis includes the `span`, so that a silence at either end shows.
  */
 
 const COLUMNS_MAX = 12;

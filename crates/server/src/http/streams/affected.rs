@@ -70,14 +70,13 @@ impl Readers {
             self.reloadable.s3.files(),
             Permissions::all(),
         );
-        tables.tracks_columns = true;
-        let read = Arc::clone(&tables.read);
+        let trace = Arc::clone(tables.trace.insert(Arc::default()));
         let query = Query::plain(format!("EXPLAIN SELECT * FROM \"{view}\""), Format::Cells);
         let mut pieces = server.queries.start(query, tables, server.shutdown_signal());
         loop {
             match pieces.recv().await? {
                 Ok(Some(_)) => {}
-                Ok(None) => return locked(&read).columns.effect_of(&self.table, pin),
+                Ok(None) => return locked(&trace).columns.effect_of(&self.table, pin),
                 Err(error) if matches!(error.cause, QueryErrorKind::Query | QueryErrorKind::NoTable) => {
                     return None;
                 }
