@@ -307,16 +307,16 @@ def lookup(bench: Bench) -> None:
 def refresh(bench: Bench) -> None:
     """The only part that uses the cache of partial aggregates. The new rows are unsealed, as on a live dashboard."""
     with bench.warm_server() as server:
-        first = bench.cost(server, sql.mergeable_panels(sql.LOGHOLD, bench.last(DASHBOARD_MS)), CACHED)
+        first = bench.cost(server, sql.dashboard_requests(bench.last(DASHBOARD_MS)), CACHED)
         rows = bench.peer.count()
         send(bench, [server], rows, rows + bench.month.rows // 1000)
         try:
             times = bench.last(DASHBOARD_MS)
-            again = bench.cost(server, sql.mergeable_panels(sql.LOGHOLD, times), CACHED)
+            again = bench.cost(server, sql.dashboard_requests(times), CACHED)
         finally:
             # The next run with `--keep` finds only what is in the bucket.
             server.seal()
-    ensure_same(again.results, bench.peer_cost(sql.mergeable_panels(sql.CLICKHOUSE, times)).results)
+    ensure_same(again.results, bench.peer_cost(sql.mergeable_panels(sql.CLICKHOUSE, times.condition())).results)
     report("a refresh of nine panels after 0.1 % more rows", again, "their first run", first, 0.1)
 
 

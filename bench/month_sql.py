@@ -2,6 +2,7 @@
 
 import dataclasses
 import datetime
+import json
 
 from month_rows import DAY_MS
 
@@ -28,8 +29,8 @@ class TimeRange:
     start_ms: int
     end_ms: int
 
-    def condition(self) -> str:
-        return f"time >= '{timestamp(self.start_ms)}' AND time < '{timestamp(self.end_ms)}'"
+    def condition(self, column: str = "time") -> str:
+        return f"{column} >= '{timestamp(self.start_ms)}' AND {column} < '{timestamp(self.end_ms)}'"
 
 
 def timestamp(milliseconds: int) -> str:
@@ -74,9 +75,9 @@ def hourly_count(dialect: Dialect, times: TimeRange) -> str:
     return f"SELECT {dialect.hour} AS t, count(*) AS n FROM logs WHERE {times.condition()} GROUP BY 1 ORDER BY 1"
 
 
-def mergeable_panels(dialect: Dialect, times: TimeRange) -> list[str]:
+def mergeable_panels(dialect: Dialect, condition: str) -> list[str]:
     """Returns the nine panels whose partial aggregates are small."""
-    rows = f"FROM logs WHERE {times.condition()}"
+    rows = f"FROM logs WHERE {condition}"
     hour = f"{dialect.hour} AS t"
     return [
         f"SELECT count(*) AS n {rows}",
@@ -91,10 +92,19 @@ def mergeable_panels(dialect: Dialect, times: TimeRange) -> list[str]:
     ]
 
 
+def dashboard_requests(times: TimeRange) -> list[str]:
+    """Returns those nine as the web UI sends them: the range is a filter, and all show the same moment."""
+    # A live range ends after the last append, and the load has appended all rows after their own times.
+    live = TimeRange(times.start_ms, times.end_ms + DAY_MS)
+    in_range = f"{live.condition()} OR time IS NULL AND {live.condition('_appended_at')}"
+    shared = {"filters": {"logs": in_range}, "as_of": datetime.datetime.now(datetime.UTC).isoformat()}
+    return [json.dumps({"sql": panel} | shared) for panel in mergeable_panels(LOGHOLD, "true")]
+
+
 def panels(dialect: Dialect, times: TimeRange) -> list[str]:
     rows = f"FROM logs WHERE {times.condition()}"
     return [
-        *mergeable_panels(dialect, times),
+        *mergeable_panels(dialect, times.condition()),
         f"SELECT request_id, message {rows} AND level = 'error' ORDER BY time DESC, request_id LIMIT 100",
         f"SELECT {dialect.hour} AS t, {dialect.p95} AS p95 {rows} GROUP BY 1 ORDER BY 1",
         f"SELECT count(DISTINCT user_id) AS users {rows}",

@@ -1,7 +1,7 @@
 """Measures `POST /v1/query`: five analytical queries and the search for one trace beside embedded ClickHouse, the newest rows
 of a large table beside those of a small one, how soon an appended record is a row, a dashboard's panels at once, and beside
 DuckDB everyday queries, those of analysts, and queries that spill. Four workloads (clicks, social, dashboard and search) run
-beside both, each with a table of its own."""
+beside both, each with a table of its own, and so do ClickBench's queries from a copy of its repository."""
 
 import argparse
 import contextlib
@@ -17,6 +17,8 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 
 import query_analysts
+import query_chart
+import query_clickbench
 import query_clicks
 import query_comparison
 import query_dashboard
@@ -231,18 +233,18 @@ def spill(bench: Bench, count: int, memory: str) -> None:
         query_large.measure(served, folder, memory)
 
 
-def beside_peers(bench: Bench, name: str, workload: Workload, scale: float) -> None:
+def beside_peers(bench: Bench, name: str, workload: Workload, scale: float, means: query_chart.Ratios) -> None:
     count = workload.rows_at(scale)
     folder = bench.home / f"{name}-{count}"
     start = functools.partial(bench.served, f"{folder.name}/data")
     query_comparison.fill(bench.binary, start, folder, workload, count)
 
     print(f"CPU time of the workload `{name}` over {count:,} rows:", flush=True)
-    query_comparison.measure(start, folder, workload, bench.rounds)
+    means[name] = query_comparison.measure(start, folder, workload, bench.rounds)
 
 
 def main() -> None:
-    cases = ["five", "newest", "trace", "freshness", "everyday", "analysts", "panels", "spill", *WORKLOADS]
+    cases = ["five", "newest", "trace", "freshness", "everyday", "analysts", "panels", "spill", "clickbench", *WORKLOADS]
     parser = argparse.ArgumentParser(prog="cargo xtask bench query", description=__doc__)
     parser.add_argument("--loghold", required=True, help=argparse.SUPPRESS)
     parser.add_argument("--rounds", type=int, default=21)
@@ -255,7 +257,11 @@ def main() -> None:
     parser.add_argument("--query-memory", default="1GiB", metavar="SIZE", help="the memory limit of the queries that spill")
     parser.add_argument("--scale", type=float, default=1, metavar="FACTOR", help=f"multiplies the row counts of {', '.join(WORKLOADS)}")
     parser.add_argument("--home", type=pathlib.Path, metavar="DIR", help="keep the tables here, and use them again in the next run")
+    parser.add_argument("--clickbench", type=pathlib.Path, metavar="DIR", help="a clone of ClickBench, without which that case is skipped")
+    parser.add_argument("--chart", type=pathlib.Path, metavar="FILE", help="draw the ratios of the workloads as SVG")
     given = parser.parse_args()
+    workloads = WORKLOADS | ({"clickbench": query_clickbench.workload(given.clickbench)} if given.clickbench else {})
+    means: query_chart.Ratios = {}
     stay_on_this_machine()
     with tempfile.TemporaryDirectory(prefix="loghold-bench-") as home:
         bench = Bench(given.loghold, given.home or pathlib.Path(home), given.rounds)
@@ -269,10 +275,13 @@ def main() -> None:
             "analysts": lambda: analysts(bench, given.analyst_events),
             "panels": lambda: panels(bench, given.events),
             "spill": lambda: spill(bench, given.events, given.query_memory),
+            "clickbench": lambda: print("clickbench is skipped: it needs --clickbench DIR"),
         }
-        parts |= {name: functools.partial(beside_peers, bench, name, workload, given.scale) for name, workload in WORKLOADS.items()}
+        parts |= {name: functools.partial(beside_peers, bench, name, workload, given.scale, means) for name, workload in workloads.items()}
         for case in given.only:
             parts[case]()
+    if given.chart and means:
+        given.chart.write_text(query_chart.draw(means))
 
 
 if __name__ == "__main__":

@@ -43,4 +43,4 @@ QUERIES = {
     "a late page of one site's sources": top("channel, referrer, url", ONE_SITE, limit="10 OFFSET 500"),
     "top window sizes of one site": top("window_width, window_height", f"{ONE_SITE} AND is_link > 0"),
 }
-WORKLOAD = Workload("clicks", 750_000, generate, QUERIES, sort_key=", ".join(SORT_KEY))
+WORKLOAD = Workload("clicks", 750_000, generate, QUERIES, arrival_key="tuple()", best_key=", ".join(SORT_KEY))

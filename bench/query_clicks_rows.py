@@ -55,7 +55,7 @@ def small(values: Array) -> Array:
 
 def identity_columns(views: Views) -> Columns:
     pauses = numpy.cumsum(views.dice.integers(1, 120, views.rows))
-    starts = views.dice.integers(0, 84_000, views.visits) - pauses[views.is_first]
+    starts = views.dice.integers(0, 84_000, views.is_first.sum()) - pauses[views.is_first]
     second = numpy.minimum(starts[views.visit] + pauses, 86_399)
     moment = timestamps((FIRST_DAY + views.day * 86_400 + second) * 10**6)
 

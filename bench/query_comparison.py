@@ -12,8 +12,8 @@ import pyarrow  # type: ignore[import-untyped]
 
 from operators import spread
 from query_duckdb import Query, QueryFailed, arrow_result, difference, loghold_milliseconds, summarize
-from query_peers import ClickHouse, DuckDB, Peer
-from query_workload import Workload, standard_sql
+from query_peers import ClickHouse, Peer, open_peers
+from query_workload import Workload, standard_sql, without_limit
 from serve_kit import in_turns
 from streams import Daemon
 
@@ -26,7 +26,7 @@ Times = dict[str, list[float]]
 
 
 def fill(binary: str, start: Start, folder: pathlib.Path, workload: Workload, rows: int) -> None:
-    """Loads one generated file into all three systems, unless an earlier run has. An interrupted load starts over."""
+    """Loads one generated file into all systems, unless an earlier run has. An interrupted load starts over."""
     if (marker := folder / "loaded").exists():
         return
     if folder.exists():
@@ -37,9 +37,9 @@ def fill(binary: str, start: Start, folder: pathlib.Path, workload: Workload, ro
     with start() as served:
         subprocess.run([binary, "-q", "append", workload.table, file, "--server", str(served.api.port)], check=True, stdout=subprocess.DEVNULL)
         served.wait_until_idle()
-    with contextlib.closing(ClickHouse(folder)) as clickhouse, contextlib.closing(DuckDB(folder)) as duck:
-        clickhouse.load(workload, file, schema)
-        duck.load(workload, file)
+    with open_peers(folder) as peers:
+        for peer in peers:
+            peer.load(workload, file, schema)
 
     file.unlink()
     marker.touch()
@@ -69,6 +69,14 @@ def differences(served: Daemon, peers: list[Peer], name: str, sql: str) -> list[
     return found
 
 
+def differences_despite_ties(served: Daemon, duck: Peer, name: str, sql: str) -> list[str]:
+    """Compares all rows in any order, and only with DuckDB, because ClickHouse lets an average of large integers overflow."""
+    sql = without_limit(standard_sql(sql))
+    ours, theirs = without_system_columns(arrow_result(served, sql)), duck.result(sql)
+    described = difference(Query(name, sql), ours, theirs)
+    return [described] if described else []
+
+
 def first_milliseconds(start: Start, sql: str) -> float:
     """Measures the first query of a new server. The operating system's page cache stays warm."""
     with start() as served:
@@ -90,7 +98,7 @@ def measure_warm(served: Daemon, peers: list[Peer], workload: Workload, rounds: 
     measured = {}
     for name, sql in workload.queries.items():
         try:
-            found = differences(served, peers, name, sql)
+            found = differences_despite_ties(served, peers[-1], name, sql) if workload.has_ties else differences(served, peers, name, sql)
         except QueryFailed as error:
             found = [str(error)]
         if found:
@@ -110,22 +118,27 @@ def measure_first_runs(start: Start, workload: Workload, measured: dict[str, Tim
         first[name] = first_milliseconds(start, workload.queries[name])
         print(f"  {name}: {first[name]:.1f} ms, {first[name] / statistics.median(times[LOGHOLD]):.2f}x of Loghold", flush=True)
 
-    systems = (LOGHOLD, ClickHouse.name, DuckDB.name)
+    systems = next(iter(measured.values()))
     means = {system: statistics.geometric_mean(first[name] / statistics.median(measured[name][system]) for name in first) for system in systems}
     print(f"  geometric mean of {len(first)}: {', '.join(f'{mean:.2f}x of {system}' for system, mean in means.items())}", flush=True)
 
 
-def measure(start: Start, folder: pathlib.Path, workload: Workload, rounds: int) -> None:
-    with start() as served, contextlib.closing(ClickHouse(folder)) as clickhouse, contextlib.closing(DuckDB(folder)) as duck:
+def measure(start: Start, folder: pathlib.Path, workload: Workload, rounds: int) -> dict[str, float]:
+    """Returns the geometric mean of the ratios to each peer."""
+    with start() as served, open_peers(folder) as peers:
         served.wait_until_idle()
-        peers: list[Peer] = [clickhouse, duck]
         measured = measure_warm(served, peers, workload, rounds)
 
+    means = {}
     if measured:
         for peer in peers:
             print(f"the warm runs beside {peer.name}:")
-            summarize({name: statistics.median(ratios(times, peer)) for name, times in measured.items()})
+            medians = {name: statistics.median(ratios(times, peer)) for name, times in measured.items()}
+            summarize(medians)
+            print(f"  the peer is more than a tenth faster in {sum(ratio > 1.1 for ratio in medians.values())}")
+            means[peer.name] = statistics.geometric_mean(medians.values())
         measure_first_runs(start, workload, measured)
 
     failed = [name for name in workload.queries if name not in measured]
     assert not failed, failed
+    return means

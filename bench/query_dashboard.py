@@ -70,4 +70,6 @@ FILTERS = {
     "slow 404s of one path": "status = 404 AND path = '/icon.png' AND millis > 4000",
 }
 QUERIES = {f"{panel}, {name}": sql for name, where in FILTERS.items() for panel, sql in panels(where).items()}
-WORKLOAD = Workload("requests", 1_500_000, generate, QUERIES, sort_key="moment")
+BEST_KEY = "toStartOfHour(moment), status, path, client"
+TYPES = {"method": "LowCardinality(String)", "status": "UInt16", "millis": "UInt32", "bytes": "UInt32"}
+WORKLOAD = Workload("requests", 1_500_000, generate, QUERIES, arrival_key="moment", best_key=BEST_KEY, clickhouse_types=TYPES)

@@ -1,4 +1,4 @@
-"""Searches for words in half an hour of service logs, with the kinds of queries that TextBench has. No peer has a text index."""
+"""Searches for words in half an hour of service logs, with the kinds of queries that TextBench has."""
 
 import numpy
 import polars
@@ -70,4 +70,5 @@ QUERIES = {
         WHERE {containing("AND", "connection", "reset")} GROUP BY 1 ORDER BY 1""",
 }
 TYPES = {"level": "LowCardinality(String)", "service": "LowCardinality(String)", "body": "String CODEC(ZSTD(1))"}
-WORKLOAD = Workload("messages", 1_000_000, generate, QUERIES, sort_key="moment", clickhouse_types=TYPES)
+INDEXES = ("INDEX words body TYPE text(tokenizer = splitByNonAlpha)",)
+WORKLOAD = Workload("messages", 1_000_000, generate, QUERIES, arrival_key="moment", best_key="service, moment", indexes=INDEXES, clickhouse_types=TYPES)

@@ -20,13 +20,18 @@ class Workload:
     generate: Callable[[int], polars.DataFrame]
     # SQL by name. `{this|that}` is `this` in Loghold and DuckDB, and `that` in ClickHouse.
     queries: dict[str, str]
-    # ClickHouse's sort key. The rows arrive in this order.
-    sort_key: str
+    # The sort keys of ClickHouse's two tables: one that keeps the order of arrival, and the best one for the queries.
+    arrival_key: str
+    best_key: str
+    # The skipping indexes of the second table.
+    indexes: tuple[str, ...] = ()
     # The columns whose type in ClickHouse is not the plain equivalent of the generated one.
     clickhouse_types: dict[str, str] = dataclasses.field(default_factory=dict)
     duckdb_columns: str = "*"
     # Whether the generator returns one column of JSON documents, which each system parses itself.
     is_json: bool = False
+    # Whether ties make the rows within a LIMIT arbitrary.
+    has_ties: bool = False
 
     def rows_at(self, scale: float) -> int:
         return max(round(self.rows * scale), ROWS_MIN)
@@ -39,6 +44,10 @@ class Workload:
         else:
             frame.write_parquet(file, compression="lz4")
         return file, frame.schema
+
+
+def without_limit(sql: str) -> str:
+    return re.sub(r" LIMIT \d+( OFFSET \d+)?$", "", sql)
 
 
 def standard_sql(sql: str) -> str:
