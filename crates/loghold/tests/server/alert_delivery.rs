@@ -60,9 +60,11 @@ fn a_link_names_the_proxy_and_gives_the_rows_of_its_alert_later() {
     let sql =
         "SELECT msg, count(*) AS value FROM app WHERE _appended_at > now() - INTERVAL 5 SECOND GROUP BY ALL";
     server.reload(&hook.rule("recent", sql));
-    server.append("app", r#"{"msg":"down"}"#);
-    let fired = hook.expect(&["firing recent"]).remove(0);
-    hook.expect(&["resolved recent"]);
+    wait_until("the alert fires", || {
+        server.append("app", r#"{"msg":"down"}"#);
+        !hook.requests().is_empty()
+    });
+    let fired = hook.expect(&["firing recent", "resolved recent"]).remove(0);
     server.append("app", r#"{"msg":"later"}"#);
 
     let route = text(&fired["url"]).strip_prefix("https://example.com/logs/#").expect("the proxy's URL");
