@@ -253,7 +253,7 @@ impl ApiClient {
             }
             if has_responded && !has_warned {
                 has_warned = true;
-                self.notes.with_repetitions().note(&format!("{}; retrying", failure.message));
+                self.notes.with_duplicates().note(&format!("{}; retrying", failure.message));
             }
             self.was_retried.set(self.has_connected());
             tokio::time::sleep(delay).await;

@@ -58,7 +58,7 @@ pub(crate) fn run(
     format: OutputFormat,
 ) -> CommandResult<Exit> {
     Listing::ensure_followable(&options, &client.notes)?;
-    client.notes = client.notes.without_repetitions();
+    client.notes = client.notes.without_duplicates();
     let stream = options.stream.clone();
     let mut follower = Follower {
         client,

@@ -339,6 +339,7 @@ mod tests {
             names,
             [
                 "nginx",
+                "logrotate",
                 "mkfs.ext4",
                 "mkfs.xfs",
                 "mkfs.btrfs",

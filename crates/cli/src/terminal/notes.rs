@@ -70,13 +70,13 @@ impl Notes {
 
     /// Returns an instance for a command that repeats its work. It prints each message at most once an hour.
     #[must_use]
-    pub fn without_repetitions(&self) -> Notes {
+    pub fn without_duplicates(&self) -> Notes {
         Notes { printed: Some(Arc::default()), ..self.clone() }
     }
 
     /// Returns an instance that prints every message, also one that was just printed.
     #[must_use]
-    pub fn with_repetitions(&self) -> Notes {
+    pub fn with_duplicates(&self) -> Notes {
         Notes { printed: None, ..self.clone() }
     }
 

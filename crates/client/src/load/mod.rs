@@ -295,7 +295,7 @@ impl Load {
 
     fn print_losses(&self) {
         for path in &self.losses {
-            self.notes.with_repetitions().print_line(&format!(
+            self.notes.with_duplicates().print_line(&format!(
                 "warning: {} was replaced or removed before its last record was appended: if it was rotated, pass \
                  the rotated file too, or its directory",
                 escape_control(path)

@@ -223,7 +223,7 @@ fn a_data_directory_that_is_a_file_is_told_so_with_a_hint() {
     program.write("file", "mine");
     let run = program.run(&["chunk", "ls", "--data-dir", "file"]);
     assert_eq!(run.code, 1, "{run:?}");
-    assert!(run.stderr.contains("Not a directory") && run.stderr.contains("hint: --data-dir"), "{run:?}");
+    assert!(run.stderr.contains("Not a directory") && run.stderr.contains("must not name a file"), "{run:?}");
 }
 
 #[test]
