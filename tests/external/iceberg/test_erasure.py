@@ -180,7 +180,8 @@ def test_a_burst_on_a_tiny_disk_leaves_space_for_sealing(idle: Daemon, dice: ran
 def test_the_advice_for_a_disk_that_a_compacted_topic_has_filled_frees_space(half_full: Daemon, dice: random.Random) -> None:
     send(half_full, "state", 1)
     half_full.run("stream", "rm", "debug", "--yes")
-    half_full.run("stream", "set", "state", "cleanup-policy=compact")
+    # Without the lag, log compaction frees the disk by itself after ten seconds.
+    half_full.run("stream", "set", "state", "cleanup-policy=compact", "compaction-lag=1h")
     until(lambda: not accepts(half_full, "state", json.dumps([{"text": dice.randbytes(1).hex() * 200_000}])), "an append is rejected")
 
     def is_full() -> bool:

@@ -56,12 +56,12 @@ def test_a_large_array_is_appended_in_little_memory(daemon: Daemon) -> None:
 
 
 def test_a_batch_whose_answer_is_lost_is_stored_once(daemon: Daemon) -> None:
-    # The first request only asks whether the daemon is there.
-    faults: list[int | str] = [404, 503, 502]
+    # The first two requests ask whether the daemon is there, and for the table's columns.
+    faults: list[int | str] = [404, 404, 503, 502]
     with proxy(daemon.address, faults) as address:
         assert "; retrying" in daemon.run("append", "once", "--server", address, stdin=LINES).stderr
     assert not faults and daemon.records("once") == RECORDS
-    with proxy(daemon.address, [404, 502]) as address:
+    with proxy(daemon.address, [404, 404, 502]) as address:
         said = daemon.run("append", "once", "--server", address, "--patience", "0s", stdin=RECORDS[0], code=1).stderr
     assert "the next 1 may have been appended" in said
 
