@@ -39,8 +39,8 @@ pub(crate) enum BackgroundJob {
     /// Prepare the data file with this number and length. If it is filled with zeros, later syncs of it write no
     /// metadata.
     Prepare { number: u64, len: u64, is_zeroed: bool },
-    /// Delete these trimmed data files and their indexes, but keep some of the data files for recycling.
-    Retire(Vec<u64>),
+    /// Delete the data files before this one and their indexes, but keep some of the data files for recycling.
+    Retire { first_kept: u64 },
 }
 
 /// The preallocated and the recyclable files, shared by the writer and the background thread.
@@ -162,16 +162,29 @@ impl SegmentPool {
     /// Durably removes all data files before the file `first_kept`, the oldest first.
     pub(crate) fn remove_before(&self, first_kept: u64) -> Result<(), Error> {
         self.with_state(|state| state.retired.clear());
-        let per_dir = u64::from(self.parameters.index_file_num_per_dir);
-        let dirs: Vec<u64> = numbered(&self.disk, Path::new(""), Kind::Dir, "")?;
-        for dir in dirs.into_iter().filter(|dir| *dir <= first_kept / per_dir) {
-            let path = PathBuf::from(dir.to_string());
-            let files: Vec<u64> = numbered(&self.disk, &path, Kind::File, "data.")?;
-            let numbers = files.into_iter().map(|file| file.saturating_add(dir * per_dir));
-            self.discard(&numbers.filter(|number| *number < first_kept).collect::<Vec<_>>())?;
-            self.sync_dir(&path)?;
+        for (dir, numbers) in self.files_before(first_kept)? {
+            self.discard(&numbers)?;
+            self.sync_dir(&dir)?;
         }
         Ok(())
+    }
+
+    /// Lists the data files before the file `first_kept` by directory, the oldest first. Unlike the log's own list, this
+    /// includes the files that a rollback has superseded.
+    fn files_before(&self, first_kept: u64) -> Result<Vec<(PathBuf, Vec<u64>)>, Error> {
+        let per_dir = u64::from(self.parameters.index_file_num_per_dir);
+        let dirs: Vec<u64> = numbered(&self.disk, Path::new(""), Kind::Dir, "")?;
+        let mut found = Vec::new();
+        for dir in dirs.into_iter().filter(|dir| *dir <= first_kept / per_dir) {
+            let path = PathBuf::from(dir.to_string());
+            // A writer with a size limit removes the directories that it has emptied.
+            let Some(files) = if_exists(numbered::<u64>(&self.disk, &path, Kind::File, "data."))? else {
+                continue;
+            };
+            let numbers = files.into_iter().map(|file| file.saturating_add(dir * per_dir));
+            found.push((path, numbers.filter(|number| *number < first_kept).collect()));
+        }
+        Ok(found)
     }
 
     /// Removes the empty directories before that of file `first_kept`.
@@ -205,7 +218,7 @@ impl SegmentPool {
                 self.write_index(&Segment::open_full(&self.disk, header, &self.parameters, end)?)
             }
             BackgroundJob::Prepare { number, len, is_zeroed } => self.prepare(number, len, is_zeroed),
-            BackgroundJob::Retire(numbers) => self.retire(&numbers),
+            BackgroundJob::Retire { first_kept } => self.retire(first_kept),
         }
     }
 
@@ -377,8 +390,11 @@ impl SegmentPool {
         })
     }
 
-    fn retire(&self, numbers: &[u64]) -> Result<(), Error> {
-        for number in numbers {
+    fn retire(&self, first_kept: u64) -> Result<(), Error> {
+        let mut numbers: Vec<u64> =
+            self.files_before(first_kept)?.into_iter().flat_map(|(_, numbers)| numbers).collect();
+        self.with_state(|state| numbers.retain(|number| !state.retired.contains(number)));
+        for number in numbers.iter().rev() {
             self.remove_index(*number)?;
             let path = data_path(&self.parameters, *number);
             let Some(stat) = if_exists(self.disk.stat(&path))? else { continue };

@@ -5,7 +5,6 @@
 //! *skip* is a range of ids that never had records. A rollback starts a new file, which *supersedes* the records of
 //! earlier files from its first id on.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -276,19 +275,19 @@ impl SegmentSet {
         self.slots.store(Arc::new(without_superseded(slots)));
     }
 
-    /// Removes the files from the list whose records are all trimmed, and returns their numbers.
-    pub(crate) fn drop_before(&self, first: u64) -> BTreeSet<u64> {
+    /// Removes the files from the list whose records are all trimmed, and returns whether there were any.
+    pub(crate) fn drop_before(&self, first: u64) -> bool {
         let slots = self.slots();
         // A file is no longer needed if the next one begins at or before the first record that is kept.
         let trimmed_count = slots
             .windows(2)
             .take_while(|pair| pair.get(1).is_some_and(|next| next.header.first <= first))
             .count();
-        let (trimmed_slots, kept_slots) = slots.split_at(trimmed_count);
+        let (_, kept_slots) = slots.split_at(trimmed_count);
         if trimmed_count > 0 {
             self.slots.store(Arc::new(kept_slots.to_vec()));
         }
-        trimmed_slots.iter().map(|slot| slot.header.number).collect()
+        trimmed_count > 0
     }
 
     /// Returns the files whose index was missing or invalid, and clears the list of them.

@@ -17,7 +17,7 @@ use crate::format2::batch_scanner::first_batch_at;
 use crate::format2::index_file::index_path;
 use crate::format2::pool::{BackgroundJob, FIRST_BYTES, SegmentPool};
 use crate::format2::recover::{self, ScannedLog};
-use crate::format2::segment::{Segment, data_path};
+use crate::format2::segment::Segment;
 use crate::format2::segment_header::{SEGMENT_HEADER_BYTES, SegmentHeader};
 use crate::format2::segments::{SegmentSet, Slot, next_time};
 use crate::format2::writer::size_limit::SizeLimit;
@@ -479,19 +479,9 @@ impl Writer {
     /// Retires the files whose records are all before `first`. The caller must have committed that trim point.
     pub(crate) fn drop_before(&mut self, first: u64) {
         self.segments.trim(first);
-        let mut gone = self.segments.drop_before(first);
-        if gone.is_empty() {
-            return;
+        if self.segments.drop_before(first) {
+            self.jobs.push(BackgroundJob::Retire { first_kept: self.first_file_number() });
         }
-        // Files that a rollback has superseded are not in the list, and are retired together with their neighbours.
-        let mut kept = self.first_file_number();
-        while let Some(before) = kept.checked_sub(1)
-            && self.segments.disk.stat(&data_path(&self.segments.parameters, before)).is_ok()
-        {
-            gone.insert(before);
-            kept = before;
-        }
-        self.jobs.push(BackgroundJob::Retire(gone.into_iter().rev().collect()));
     }
 
     /// Returns the first id of the file after the one that contains `id`. Rotates if there is no such file yet.

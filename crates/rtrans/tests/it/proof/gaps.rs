@@ -312,3 +312,19 @@ fn skipped_ids_are_passed_and_lost_records_reported_after_any_mix_of_changes() {
         }
     }
 }
+
+#[test]
+fn a_trim_removes_the_superseded_files_before_a_lost_one() {
+    let mut world = World::new(1);
+    while world.log.cut(u64::MAX).unwrap().files.len() < 6 {
+        world.append();
+    }
+    let superseded = world.log.cut(u64::MAX).unwrap().files;
+    world.restart(|sim| sim.disk().remove_file(&superseded[1].path).unwrap());
+    world.log.truncate_after(None).unwrap();
+    world.log.skip_to(id(2), world.log.new_timeline().unwrap()).unwrap();
+    world.restart(|_| {});
+
+    // The newest ones stay for recycling.
+    assert!(world.sim.disk().stat(&superseded[0].path).is_err());
+}
