@@ -184,6 +184,10 @@ fn replace_directory(
         mark_missing(store, &mut journal.image)?;
     }
     restore.all(&mut journal, if is_covered { Replaced::Deleted } else { Replaced::Diverged })?;
+    if !is_covered {
+        // Local streams that the journal lacks have stayed in place.
+        stand_ins::add_missing(dir, store, &mut journal.image)?;
+    }
     let lineage = journal.lineage;
     Ok(Reconciled {
         image: journal.image,

@@ -86,6 +86,11 @@ fn a_restored_journal_and_a_later_directory_each_keep_what_the_other_lacks() {
     Operator::new(1).restore_store_under_stand_in();
 }
 
+#[test]
+fn a_set_aside_stream_that_the_journal_lacks_names_the_records_that_were_only_in_the_bucket() {
+    Operator::new(1).restore_store_without_stream_of_stand_in();
+}
+
 /// Harms each object of a small store in turn. Returns how many rows that has cost in all.
 fn sweep(harm: Harm, survivor: Survivor) -> usize {
     let count = Operator::with_small_store().objects().len();

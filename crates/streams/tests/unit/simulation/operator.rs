@@ -135,6 +135,21 @@ impl Operator {
         assert!(self.rows[0].contains_key(&first) && self.rows[0].contains_key(&last));
     }
 
+    /// Restores a copy from before the creation of a stream whose first data file the last owner has never downloaded.
+    /// Another server starts first.
+    pub(super) fn restore_store_without_stream_of_stand_in(mut self) {
+        self.append(0, 0);
+        self.backup = Some(self.objects());
+        (0..4).for_each(|_| self.append(1, LARGE_BYTES));
+        self.seal();
+        self.checkpoint();
+        self.hand_over_without_reading();
+        assert!(self.has_absent_files());
+        self.append(1, 0);
+        self.restore_store(Some(true));
+        assert_eq!(self.rows[1].values().copied().collect::<Vec<_>>(), [2, 3, 4, 5]);
+    }
+
     pub(super) fn objects(&self) -> Objects {
         locked(&self.bucket.objects).clone()
     }
@@ -287,7 +302,7 @@ impl Operator {
         let last = self.stop_owner(is_clean);
         *locked(&self.bucket.objects) = backup;
         self.old_disks.clear();
-        if has_absent_files || !is_other_first.unwrap_or_else(|| !self.random.once_in(2)) {
+        if !is_other_first.unwrap_or_else(|| !has_absent_files && !self.random.once_in(2)) {
             println!("restore the store, and start the last owner");
             self.start(Command::new(client_of(&self.bucket), &last));
             self.recover_set_aside(&last);
@@ -300,10 +315,10 @@ impl Operator {
         self.check();
         self.append(0, 0);
         self.stand_by(&last);
-        self.recover_set_aside(&last);
         for (rows, before) in self.rows.iter_mut().zip(before) {
             rows.extend(before);
         }
+        self.recover_set_aside(&last);
         self.check();
     }
 
