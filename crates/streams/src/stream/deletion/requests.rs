@@ -135,9 +135,7 @@ impl Erasures {
 
     pub(crate) fn ensure_no_row_reappeared(&self) -> Result<(), Error> {
         if self.all()?.iter().any(|request| request.has_reappeared && request.is_in_table()) {
-            return Err(Error::unavailable(
-                "a recovery has brought back erased rows, which are being removed",
-            ));
+            return Err(Error::unavailable("erased rows are being removed after a failover or a recovery"));
         }
         Ok(())
     }

@@ -202,7 +202,22 @@ impl Run {
         }
         let old = std::mem::replace(&mut self.machine, self.world.start(&disk, IfClaimed::TakeOver).unwrap());
         self.assert_fenced(&old);
+        self.finish_interrupted_erasures();
         self.check();
+    }
+
+    /// A new owner rejects queries while its table has rows whose erasure the old owner has committed.
+    fn finish_interrupted_erasures(&self) {
+        for (name, model) in NAMES.into_iter().zip(&self.models) {
+            if let Ok(stream) = self.machine.streams.find(name)
+                && let Err(error) = self.world.block_on(stream.snapshot())
+            {
+                let is_open = |row: &Row| matches!(row.state, RowState::Erasing | RowState::InDoubt);
+                assert!(error.to_string().contains("erased rows are being removed"), "{error}");
+                assert!(model.rows.values().any(is_open), "{name} rejects queries without an open erasure");
+                (0..TASKS).for_each(|task| run_task_step(&stream, task));
+            }
+        }
     }
 
     /// Checks fencing: the old owner writes nothing, even if its background tasks run before it notices the failover.
