@@ -322,7 +322,10 @@ pub(super) fn metadata_from_store(node: &Node, table: &str) -> Result<Option<Str
 /// ownership is lost or cannot be verified: one damaged table must not block the others, and its health conditions
 /// report it.
 fn continue_table(stream: &NamedStream) -> Result<(), Error> {
-    let Err(error) = stream.continue_table() else { return Ok(()) };
+    let Err(error) = stream.continue_table() else {
+        let _retried_by_the_sealer = stream.apply_recovered_types();
+        return Ok(());
+    };
     let must_abort = match &error {
         Error::Tables(error) => error.is_transient() && stream.state.node.ownership.ensure_owner().is_err(),
         Error::NotOwner(_) => true,

@@ -242,6 +242,20 @@ impl NamedStream {
         self.state.node.spare_store_bytes().is_none_or(|free| free >= self.output.sealed_bytes())
     }
 
+    /// Applies the declared types that a recovered directory has and the table lacks. Queries would otherwise infer types
+    /// for its unsealed records, and round decimals. A rewrite is left to the sealer, because it would delay the start.
+    pub(crate) fn apply_recovered_types(&self) -> Result<(), Error> {
+        let lacks_types = |table: &Shape| self.pins_missing_in(table).iter().any(Pin::is_guess);
+        if !self.output.outlook().is_some_and(|outlook| outlook.dataset.shape().is_some_and(lacks_types)) {
+            return Ok(());
+        }
+        let Some(table) = self.sealed_schema()? else { return Ok(()) };
+        if self.pins_missing_in(&table).iter().any(|pin| table.is_rewritten_by(pin)) {
+            return Ok(());
+        }
+        self.apply_declared_pins()
+    }
+
     fn apply_declared_pins(&self) -> Result<(), Error> {
         self.prepare_sealing()?;
         let sealed = self.output.seal();

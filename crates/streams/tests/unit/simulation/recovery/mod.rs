@@ -57,6 +57,11 @@ fn a_backup_that_is_restored_twice_keeps_the_keys_of_its_records() {
     simulate_seed(215, None);
 }
 
+#[test]
+fn recovered_records_have_their_declared_types_before_the_sealer_runs() {
+    simulate_seed(1_612_449_052, None);
+}
+
 fn simulate(ack: Option<Ack>) {
     for seed in seeds(repetitions(12, 300)) {
         simulate_seed(seed, ack);
