@@ -390,25 +390,28 @@ impl SegmentPool {
         })
     }
 
+    /// Only the newest files stay for recycling, and the oldest goes first. Otherwise a file could outlive the one that
+    /// has superseded its records, which would come back after the loss of a later file.
     fn retire(&self, first_kept: u64) -> Result<(), Error> {
-        let mut numbers: Vec<u64> =
+        let numbers: Vec<u64> =
             self.files_before(first_kept)?.into_iter().flat_map(|(_, numbers)| numbers).collect();
-        self.with_state(|state| numbers.retain(|number| !state.retired.contains(number)));
-        for number in numbers.iter().rev() {
-            self.remove_index(*number)?;
-            let path = data_path(&self.parameters, *number);
-            let Some(stat) = if_exists(self.disk.stat(&path))? else { continue };
-            let is_kept = self.with_state(|state| {
-                let is_kept = stat.len == self.parameters.max_size_data_file
-                    && state.retired.len() < RETIRED_MAX
-                    && !state.never_reuses;
-                if is_kept {
-                    state.retired.push(*number);
-                }
-                is_kept
-            });
-            if !is_kept {
-                if_exists(self.disk.remove_file(&path))?;
+        let has_full_length = |number: &u64| {
+            let stat = self.disk.stat(&data_path(&self.parameters, *number));
+            stat.is_ok_and(|stat| stat.len == self.parameters.max_size_data_file)
+        };
+        let mut recycled: Vec<u64> =
+            numbers.iter().rev().copied().take(RETIRED_MAX).take_while(has_full_length).collect();
+        self.with_state(|state| {
+            if state.never_reuses {
+                recycled.clear();
+            }
+            state.retired.clone_from(&recycled);
+        });
+
+        for number in numbers {
+            self.remove_index(number)?;
+            if !recycled.contains(&number) {
+                if_exists(self.disk.remove_file(&data_path(&self.parameters, number)))?;
             }
         }
         Ok(())
