@@ -4,12 +4,13 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::time::SystemTime;
 
-use rtrans::{KeyedAppend, Log, Reader, Record, RecordRef, TransId, TypeNo};
+use rtrans::{AppendKey, KeyedAppend, Log, Reader, Record, RecordRef, TransId, TypeNo};
 use sealer::Envelope;
 use sha2::{Digest, Sha256};
 
 use crate::error::Error;
 use crate::id_set::IdSet;
+use crate::log::producers::BatchSequence;
 
 /// Retries are searched in this many records after the divergence, which may have to be fetched from the bucket.
 const RETRY_WINDOW: u64 = 10_000_000;
@@ -36,18 +37,21 @@ pub(super) enum Retry {
     At(u64),
     /// The keys of the time after the divergence are trimmed.
     Unknown,
-    /// The same, and records of that time were erased.
+    /// The same, and records of that time were erased. Or the stream has a recovered retry without its erased records,
+    /// and nothing says which those are.
     MaybeErased,
 }
 
 impl Conflicts {
     /// Looks for the keyed appends among the records `ids` of `old` in `log`, which has diverged from it at `since`.
+    /// `own` has the ids in `log` of the records that came from `old`.
     pub(super) fn new(
         old: &Reader,
         ids: Range<TransId>,
         log: &Log,
         since: TransId,
         erased: &IdSet,
+        own: &IdSet,
     ) -> Result<Conflicts, Error> {
         let mut keyed = old.keyed_appends_with(ids.clone())?;
         keyed.retain(|append| {
@@ -61,14 +65,13 @@ impl Conflicts {
         let current = log
             .reader()
             .keyed_appends_with(start..TransId::after(TransId::new(start.get() + RETRY_WINDOW)))?;
-        let identity = |append: &KeyedAppend| (append.key.key, append.key.digest, append.count);
         let producer = |append: &KeyedAppend| append.key.series().map(|(producer, _)| producer);
 
         let mut retries = HashMap::new();
         // For each producer, the oldest trimmed append whose key is remembered, and the number of those.
         let mut trimmed = HashMap::new();
         for append in current.iter().filter(|append| append.first >= since) {
-            retries.insert(identity(append), append.first.get());
+            retries.insert(request_of(append), append);
             if append.first < start {
                 trimmed.entry(producer(append)).or_insert((append.first, 0)).1 += 1;
             }
@@ -78,8 +81,13 @@ impl Conflicts {
             let kept = if producer(append).is_some() { BATCHES_KEPT } else { KEYS_KEPT };
             let forgotten =
                 trimmed.get(&producer(append)).filter(|(oldest, count)| *oldest > since && *count >= kept);
-            match (retries.get(&identity(append)), forgotten) {
-                (Some(first), _) => Retry::At(*first),
+            // An interrupted recovery may have copied a part of this very append.
+            let retry = retries.get(&request_of(append)).filter(|retry| {
+                retry.count == append.count || retry.count == 0 || !own.contains(retry.first.get())
+            });
+            match (retry, forgotten) {
+                (Some(retry), _) if retry.count == append.count => Retry::At(retry.first.get()),
+                (Some(_), _) => Retry::MaybeErased,
                 (None, None) => Retry::No,
                 (None, Some((oldest, _))) if erased.count_in(since.get()..oldest.get()) > 0 => {
                     Retry::MaybeErased
@@ -127,4 +135,9 @@ impl Conflicts {
             Sha256::new().chain_update(partition.to_le_bytes()).chain_update(envelope.key?).finalize().into(),
         )
     }
+}
+
+/// Identifies a request, also in a copy that lacks some of its records. A producer's copy ends with the same sequence number.
+fn request_of(append: &KeyedAppend) -> AppendKey {
+    BatchSequence::from_key(append.key).map_or(append.key, |batch| batch.after(append.count.into()).to_key())
 }

@@ -323,7 +323,7 @@ impl<'a> Remainder<'a> {
         let Remainder { stream, log, old, .. } = *self;
         let since = self.prefix.end;
         let mut conflicts =
-            Conflicts::new(old, first..old.next_id(), log, since, &stream.state.deletions().erased)?;
+            Conflicts::new(old, first..old.next_id(), log, since, &stream.state.deletions().erased, own)?;
         if !stream.is_compacted() {
             return Ok(conflicts);
         }
@@ -354,18 +354,18 @@ impl<'a> Remainder<'a> {
 
     /// Warns of possible duplicates, and returns why records were left out that only the old log has.
     fn report(&self) -> Option<Error> {
-        let trimmed = "may have been retried on another server, whose keys of that time are trimmed";
+        let retried = "may have been retried on another server";
         if self.uncertain > 0 {
             let records = counted(self.uncertain, "recovered record");
             tracing::warn!(
                 stream = self.stream.name(),
-                "{records} {trimmed}: check the table for duplicates"
+                "{records} {retried}, whose keys of that time are trimmed: check the table for duplicates"
             );
         }
         let (count, reason) = match (self.withheld, self.stale) {
             (0, 0) => return None,
             (0, stale) => (stale, "would have replaced newer values of a compacted topic".to_owned()),
-            (withheld, _) => (withheld, format!("{trimmed}, and erased there")),
+            (withheld, _) => (withheld, format!("{retried}, and erased there")),
         };
         Some(Error::data_dir(format!("the recovery left out {} that {reason}", counted(count, "record"))))
     }

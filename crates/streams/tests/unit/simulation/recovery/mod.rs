@@ -62,6 +62,11 @@ fn recovered_records_have_their_declared_types_before_the_sealer_runs() {
     simulate_seed(1_612_449_052, None);
 }
 
+#[test]
+fn a_request_is_not_recovered_after_its_retry_that_lacks_an_erased_record() {
+    simulate_seed(1_612_449_177, Some(Ack::Disk));
+}
+
 fn simulate(ack: Option<Ack>) {
     for seed in seeds(repetitions(12, 300)) {
         simulate_seed(seed, ack);
