@@ -21,6 +21,7 @@ use crate::stream::recovery::conflicts::{Conflicts, Retry};
 use crate::stream::recovery::history::{Prefix, TableHistory, first_not_in, sealer_position, timelines_of};
 use crate::stream::recovery::legacy;
 use crate::stream::recovery::loss::corrupt_ranges;
+use crate::stream::recovery::lost_timeline::first_different_after_damage;
 use crate::stream::recovery::planned::{PlannedRun, extend_plan, key_of_copy};
 use crate::stream::recovery::sources::DivergedSources;
 use crate::stream::{NamedStream, rows};
@@ -129,6 +130,7 @@ fn common_prefix(
 ) -> Result<(Prefix, Option<Error>), Error> {
     let old = &diverged.log;
     let shared = first_not_in(old, &timelines_of(log.reader()));
+    let shared = first_different_after_damage(old, log.reader(), shared)?;
     let sealer = sealer_position(old)?.max(shared);
     Ok(match table.prefix_of(old)? {
         Some(prefix) if diverged.is_unregistered && prefix.unsealed < sealer => {

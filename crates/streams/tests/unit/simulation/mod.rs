@@ -91,6 +91,11 @@ fn a_set_aside_stream_that_the_journal_lacks_names_the_records_that_were_only_in
     Operator::new(1).restore_store_without_stream_of_stand_in();
 }
 
+#[test]
+fn a_directory_that_has_lost_a_timeline_doubles_no_record_of_a_restored_journal() {
+    Operator::new(1_612_449_143).run(40);
+}
+
 /// Harms each object of a small store in turn. Returns how many rows that has cost in all.
 fn sweep(harm: Harm, survivor: Survivor) -> usize {
     let count = Operator::with_small_store().objects().len();
