@@ -6,6 +6,7 @@ use quantity::show_bytes;
 use sealer::{Dataset, Declared, Pin, Shape};
 
 use crate::error::Error;
+use crate::metadata::recovered::RecoveredRun;
 use crate::stream::NamedStream;
 use crate::stream::schema_health::Postponed;
 
@@ -242,18 +243,17 @@ impl NamedStream {
         self.state.node.spare_store_bytes().is_none_or(|free| free >= self.output.sealed_bytes())
     }
 
-    /// Applies the declared types that a recovered directory has and the table lacks. Queries would otherwise infer types
-    /// for its unsealed records, and round decimals. A rewrite is left to the sealer, because it would delay the start.
+    /// Applies the declared types that a recovered directory has and the table lacks. Until then, queries would round the
+    /// decimals of its records, or return NULL. Without such records, a rewrite is left to the sealer, and delays no start.
     pub(crate) fn apply_recovered_types(&self) -> Result<(), Error> {
-        let lacks_types = |table: &Shape| self.pins_missing_in(table).iter().any(Pin::is_guess);
-        if !self.output.outlook().is_some_and(|outlook| outlook.dataset.shape().is_some_and(lacks_types)) {
-            return Ok(());
+        let Some(table) = self.output.outlook().map(|outlook| outlook.dataset) else { return Ok(()) };
+        let lacks_types =
+            table.shape().is_some_and(|shape| self.pins_missing_in(shape).iter().any(Pin::is_guess));
+        let is_unsealed = |run: &RecoveredRun| run.after + run.copied.len() > table.last_sealed();
+        if lacks_types && self.state.metadata().recovered.iter().any(is_unsealed) {
+            self.apply_declared_pins()?;
         }
-        let Some(table) = self.sealed_schema()? else { return Ok(()) };
-        if self.pins_missing_in(&table).iter().any(|pin| table.is_rewritten_by(pin)) {
-            return Ok(());
-        }
-        self.apply_declared_pins()
+        Ok(())
     }
 
     fn apply_declared_pins(&self) -> Result<(), Error> {

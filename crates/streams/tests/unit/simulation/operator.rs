@@ -51,6 +51,8 @@ pub(super) struct Operator {
     rows: [BTreeMap<u64, u64>; 2],
     /// The rows whose loss has been named.
     named: BTreeSet<u64>,
+    /// The rows whose records a log has lost, as the operator has accepted. The restore of an older store can remove them.
+    given_up: BTreeSet<u64>,
     /// A copy of the store, taken at one moment.
     backup: Option<Objects>,
     old_disks: Vec<SimDisk>,
@@ -69,6 +71,7 @@ impl Operator {
             owner,
             rows: Default::default(),
             named: BTreeSet::new(),
+            given_up: BTreeSet::new(),
             backup: None,
             old_disks: Vec::new(),
             uids: 0,
@@ -259,6 +262,11 @@ impl Operator {
         let ranges: Vec<_> = damaged.chain(chunks).collect();
         let is_named = |id: &u64| ranges.iter().any(|range| range.contains(id));
         self.named.extend(self.rows[stream].iter().filter(|(_, id)| is_named(id)).map(|(uid, _)| *uid));
+
+        let is_damaged =
+            |id: u64| losses.damaged.iter().any(|ids| (ids.start().get()..=ids.end().get()).contains(&id));
+        self.given_up
+            .extend(self.rows[stream].iter().filter(|(_, id)| is_damaged(**id)).map(|(uid, _)| *uid));
     }
 
     /// Checks that the owner is healthy and has every row whose loss was not named. Forgets the lost ones.
@@ -306,6 +314,7 @@ impl Operator {
             println!("restore the store, and start the last owner");
             self.start(Command::new(client_of(&self.bucket), &last));
             self.recover_set_aside(&last);
+            self.named.extend(&self.given_up);
             return self.check();
         }
         println!("restore the store, and start another server");
@@ -319,6 +328,7 @@ impl Operator {
             rows.extend(before);
         }
         self.recover_set_aside(&last);
+        self.named.extend(&self.given_up);
         self.check();
     }
 

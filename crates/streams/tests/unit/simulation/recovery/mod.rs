@@ -60,6 +60,8 @@ fn a_backup_that_is_restored_twice_keeps_the_keys_of_its_records() {
 #[test]
 fn recovered_records_have_their_declared_types_before_the_sealer_runs() {
     simulate_seed(1_612_449_052, None);
+    // These types need a rewrite.
+    simulate_seed(1_612_449_292, Some(Ack::Disk));
 }
 
 #[test]
