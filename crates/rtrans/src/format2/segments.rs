@@ -202,6 +202,8 @@ impl SegmentSet {
         };
         self.disk.publish_written(Path::new(FETCHED), fill)?;
         self.disk.replace(Path::new(FETCHED), &path)?;
+        // The remote storage may lose the file later, so a crash must not bring the stub back.
+        path.parent().map_or(Ok(()), |dir| self.disk.sync_dir(dir))?;
 
         // A trim first removes a file from the list, and then deletes it. If one ran during the fetch, the file must
         // not stay.
