@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use host::locked;
 use host::sim::{Random, SimDisk};
+use rtrans::{Reader, TransId};
 use sealer::Depth;
 
 use super::bucket::Bucket;
@@ -246,6 +247,7 @@ impl Operator {
                 Err(error) if error.to_string().contains("--take-over") => return false,
                 Err(error) => panic!("{name}: {error}"),
             };
+            self.name_losses_of_set_aside_logs(index);
             if !losses.store.is_empty() || !losses.damaged.is_empty() || !losses.journal_objects.is_empty() {
                 println!("accept in {name}: {losses:?}");
                 self.name_losses(index, &losses);
@@ -267,6 +269,22 @@ impl Operator {
             |id: u64| losses.damaged.iter().any(|ids| (ids.start().get()..=ids.end().get()).contains(&id));
         self.given_up
             .extend(self.rows[stream].iter().filter(|(_, id)| is_damaged(**id)).map(|(uid, _)| *uid));
+    }
+
+    /// A log that damage has cut off from its table is set aside, with a warning that names its corrupt records.
+    fn name_losses_of_set_aside_logs(&mut self, stream: usize) {
+        let disk = &self.owner.machine.disk;
+        for entry in disk.disk().list("set-aside".as_ref()).unwrap_or_default() {
+            if !entry.name.to_string_lossy().starts_with(NAMES[stream]) {
+                continue;
+            }
+            let path = std::path::Path::new("set-aside").join(&entry.name).join("log");
+            let log = Reader::open_on(&disk.folders()(&path)).unwrap();
+            let is_corrupt =
+                |id: u64| matches!(log.read(TransId::new(id).unwrap()), Err(rtrans::Error::Corrupt(_)));
+            self.named
+                .extend(self.rows[stream].iter().filter(|(_, id)| is_corrupt(**id)).map(|(uid, _)| *uid));
+        }
     }
 
     /// Checks that the owner is healthy and has every row whose loss was not named. Forgets the lost ones.
