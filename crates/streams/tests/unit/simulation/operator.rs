@@ -181,7 +181,11 @@ impl Operator {
     fn stop_owner(&mut self, is_clean: bool) -> SimDisk {
         if is_clean {
             self.owner.machine.streams.audit_journal();
-            self.owner.machine.streams.hand_over().unwrap();
+            match self.owner.machine.streams.hand_over() {
+                // Without its own claim, an owner cannot tell whose an unreadable one is, and stops.
+                Err(Error::NotOwner(NotOwner::Fenced { owner, .. })) if owner.contains("the lost claim") => {}
+                handed_over => handed_over.unwrap(),
+            }
         }
         self.owner.machine.disk.crash();
         self.owner.machine.disk.clone()
