@@ -52,8 +52,6 @@ pub(super) struct Operator {
     rows: [BTreeMap<u64, u64>; 2],
     /// The rows whose loss has been named.
     named: BTreeSet<u64>,
-    /// The rows whose records a log has lost, as the operator has accepted. The restore of an older store can remove them.
-    given_up: BTreeSet<u64>,
     /// A copy of the store, taken at one moment.
     backup: Option<Objects>,
     old_disks: Vec<SimDisk>,
@@ -72,7 +70,6 @@ impl Operator {
             owner,
             rows: Default::default(),
             named: BTreeSet::new(),
-            given_up: BTreeSet::new(),
             backup: None,
             old_disks: Vec::new(),
             uids: 0,
@@ -268,11 +265,6 @@ impl Operator {
         let ranges: Vec<_> = damaged.chain(chunks).collect();
         let is_named = |id: &u64| ranges.iter().any(|range| range.contains(id));
         self.named.extend(self.rows[stream].iter().filter(|(_, id)| is_named(id)).map(|(uid, _)| *uid));
-
-        let is_damaged =
-            |id: u64| losses.damaged.iter().any(|ids| (ids.start().get()..=ids.end().get()).contains(&id));
-        self.given_up
-            .extend(self.rows[stream].iter().filter(|(_, id)| is_damaged(**id)).map(|(uid, _)| *uid));
     }
 
     /// A log that damage has cut off from its table is set aside, with a warning that names its corrupt records.
@@ -329,6 +321,7 @@ impl Operator {
         let Some(backup) = self.backup.take() else { return };
         let is_clean = self.random.once_in(2);
         let has_absent_files = self.has_absent_files();
+        let only_in_tables = self.rows_without_records();
         let last = self.stop_owner(is_clean);
         *locked(&self.bucket.objects) = backup;
         self.old_disks.clear();
@@ -336,7 +329,7 @@ impl Operator {
             println!("restore the store, and start the last owner");
             self.start(Command::new(client_of(&self.bucket), &last));
             self.recover_set_aside(&last);
-            self.named.extend(&self.given_up);
+            self.named.extend(only_in_tables);
             return self.check();
         }
         println!("restore the store, and start another server");
@@ -350,8 +343,24 @@ impl Operator {
             rows.extend(before);
         }
         self.recover_set_aside(&last);
-        self.named.extend(&self.given_up);
+        self.named.extend(only_in_tables);
         self.check();
+    }
+
+    /// Returns the rows whose records the owner's logs have lost, so that a restore may remove them.
+    fn rows_without_records(&self) -> Vec<u64> {
+        let mut uids = Vec::new();
+        for (name, rows) in NAMES.into_iter().zip(&self.rows) {
+            let Ok(stream) = self.owner.machine.streams.find(name) else { continue };
+            let log = stream.reader().unwrap();
+            let gaps = log.gaps().unwrap();
+            let is_lost = |id: u64| {
+                id < log.first_id().get()
+                    || gaps.iter().any(|(first, last)| (first.get()..=last.get()).contains(&id))
+            };
+            uids.extend(rows.iter().filter(|(_, id)| is_lost(**id)).map(|(uid, _)| *uid));
+        }
+        uids
     }
 
     /// Returns whether some records of the owner's logs are only in the bucket, so that a restore may remove them.
