@@ -189,9 +189,13 @@ fn the_spelling_of_a_name_without_letters_is_checked_without_a_listing() {
 
     let root = tempfile::tempdir().unwrap();
     let disk = Disk::open(root.path()).unwrap();
-    let names = ["7", "1-2_3", "8.", "t7"];
-    for name in names {
+    let mut names = vec!["7", "1-2_3", "8.", "t7"];
+    for name in &names {
         disk.create_file(path(name)).unwrap();
+    }
+    // A name with a letter needs a listing on a case-insensitive file system.
+    if disk.stat(path("T7")).is_ok() {
+        names.pop();
     }
     let events = inotify::init(CreateFlags::NONBLOCK).unwrap();
     inotify::add_watch(&events, root.path(), WatchFlags::ACCESS).unwrap();
