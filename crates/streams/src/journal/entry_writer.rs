@@ -106,8 +106,8 @@ impl EntryWriter {
         if self.committed > 0 && self.last_change <= self.committed {
             return Ok(());
         }
-        let end = if self.pending.is_some() { self.next_position() } else { self.last_position() };
-        LocalPosition { end, committed: entry, is_covered }.save(self.shared.dir.disk())?;
+        LocalPosition { end: self.started_position(), committed: entry, is_covered }
+            .save(self.shared.dir.disk())?;
         self.committed = entry;
         Ok(())
     }
@@ -117,6 +117,11 @@ impl EntryWriter {
         self.awaits_fencing_check = true;
         self.failed_rounds += u32::from(self.last_entry > self.entry_after_round);
         self.entry_after_round = self.last_entry;
+    }
+
+    /// Returns the last entry whose content is fixed. A snapshot of the directory lacks the changes of any later one.
+    pub(super) fn started_position(&self) -> JournalPosition {
+        if self.pending.is_some() { self.next_position() } else { self.last_position() }
     }
 
     pub(super) fn last_position(&self) -> JournalPosition {

@@ -167,7 +167,7 @@ impl Replicator {
         let is_covered = is_covered && shared.settings.ack == Ack::Bucket;
         history.lineage = history.lineage.with(Point::new(JournalPosition { claim, number: 0 }, id));
         history.save(&shared.dir)?;
-        LocalPosition { end: writer.next_position(), committed: 0, is_covered }.save(shared.dir.disk())?;
+        LocalPosition { end: writer.started_position(), committed: 0, is_covered }.save(shared.dir.disk())?;
         writer.is_covered = Some(is_covered);
         self.lineage = Some(history.lineage);
         Ok(outcome)

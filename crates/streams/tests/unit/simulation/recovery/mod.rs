@@ -37,6 +37,14 @@ struct Setup {
 }
 
 impl Setup {
+    fn of(seed: u64, ack: Option<Ack>) -> Setup {
+        let partitions = if seed.is_multiple_of(2) { 1 } else { 3 };
+        let is_compacted = seed % 3 == 2;
+        let has_base = is_compacted && !seed.is_multiple_of(5);
+        let has_consumer = !has_base || seed % 7 < 2;
+        Setup { ack, partitions, is_compacted, has_base, has_consumer, has_schemas: seed % 4 < 2 }
+    }
+
     fn has_journal(self) -> bool {
         self.ack.is_some()
     }
@@ -69,6 +77,11 @@ fn a_request_is_not_recovered_after_its_retry_that_lacks_an_erased_record() {
     simulate_seed(1_612_449_177, Some(Ack::Disk));
 }
 
+#[test]
+fn a_snapshot_from_before_the_first_entry_of_an_owner_does_not_pass_for_current() {
+    run::Run::new(1, Setup::of(4, Some(Ack::Disk))).restore_snapshot_from_before_first_entry();
+}
+
 fn simulate(ack: Option<Ack>) {
     for seed in seeds(repetitions(12, 300)) {
         simulate_seed(seed, ack);
@@ -77,10 +90,5 @@ fn simulate(ack: Option<Ack>) {
 
 fn simulate_seed(seed: u64, ack: Option<Ack>) {
     println!("LOGHOLD_SEED={seed}");
-    let partitions = if seed.is_multiple_of(2) { 1 } else { 3 };
-    let is_compacted = seed % 3 == 2;
-    let has_base = is_compacted && !seed.is_multiple_of(5);
-    let has_consumer = !has_base || seed % 7 < 2;
-    let setup = Setup { ack, partitions, is_compacted, has_base, has_consumer, has_schemas: seed % 4 < 2 };
-    run::Run::new(seed, setup).run(60);
+    run::Run::new(seed, Setup::of(seed, ack)).run(60);
 }

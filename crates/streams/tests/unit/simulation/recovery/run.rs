@@ -145,6 +145,19 @@ impl Run {
         self.finish();
     }
 
+    /// Restores a snapshot from between a start and its first journal entry, which has a later commit of the group.
+    pub(super) fn restore_snapshot_from_before_first_entry(mut self) {
+        self.create_stream();
+        for operation in [Operation::Append, Operation::Replicate, Operation::LoseMachine, Operation::BackUp]
+        {
+            self.apply(operation);
+        }
+        self.read(Reader::Group, usize::MAX);
+        self.apply(Operation::Replicate);
+        assert!(self.replicated_offsets[&0] > 0);
+        self.apply(Operation::Restore);
+    }
+
     fn create_stream(&mut self) {
         let partitions = Setting::parse("partitions", &self.setup.partitions.to_string()).unwrap();
         let policy = if self.setup.is_compacted { "compact" } else { "delete" };

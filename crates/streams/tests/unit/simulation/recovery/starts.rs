@@ -16,7 +16,6 @@ use crate::simulation::server::{Command, client_of};
 pub(super) struct Shelved {
     /// The step in which it was lost or copied.
     step: u64,
-    is_from_outage: bool,
     disk: SimDisk,
     directory: Directory,
 }
@@ -56,20 +55,11 @@ impl Run {
         };
         let backup = &self.backups[index];
         println!("    the backup of step {}", backup.step);
-        // It has the number of the entry that ends the outage, and so passes for current if no other entry follows.
-        if backup.is_from_outage {
-            self.replicated_offsets.clear();
-        }
         self.take_over(&backup.disk.fork(), backup.directory.clone());
     }
 
     fn shelve(&self) -> Shelved {
-        Shelved {
-            step: self.step,
-            is_from_outage: *locked(&self.bucket.is_journal_withheld),
-            disk: self.machine.disk.fork(),
-            directory: self.model.current.clone(),
-        }
+        Shelved { step: self.step, disk: self.machine.disk.fork(), directory: self.model.current.clone() }
     }
 
     fn take_over(&mut self, disk: &SimDisk, directory: Directory) {
