@@ -117,32 +117,6 @@ impl NamedStream {
     }
 }
 
-/// Returns the first record of `old` that `log` lacks, given the `first` one by their timelines. If that record is damaged,
-/// the start of a common timeline may be lost with it, so the records after it are compared.
-pub(super) fn first_different_after_damage(
-    old: &Reader,
-    log: &Reader,
-    first: TransId,
-) -> Result<TransId, Error> {
-    if !matches!(old.read(first), Err(rtrans::Error::Corrupt(_))) {
-        return Ok(first);
-    }
-    let mut different = first;
-    // The scan leaves out damaged records, and ends at the first one that is only in the bucket.
-    for record in old
-        .scan(first..)
-        .filter(|record| !matches!(record, Err(rtrans::Error::Corrupt(_))))
-        .map_while(Result::ok)
-    {
-        match log.read(record.id) {
-            Ok(Some(other)) if is_same_record(&record, &other, false) => different = record.id.next(),
-            Ok(_) | Err(rtrans::Error::Corrupt(_) | rtrans::Error::Trimmed { .. }) => break,
-            Err(error) => return Err(error.into()),
-        }
-    }
-    Ok(different)
-}
-
 /// Returns the newest intact records up to `last`, except for the `erased` ones.
 fn newest_intact(log: &Reader, last: TransId, erased: &IdSet) -> Result<BTreeMap<TransId, Record>, Error> {
     let mut records = BTreeMap::new();

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`alignment`] | when a log is compared with its table, and who waits for that |
 //! | [`join`] | the routine that joins two histories, built on [`history`], [`catch_up`] and [`remainder`] |
-//! | [`conflicts`], [`sources`], [`planned`] | which records of a remainder are copied, and in which appends |
+//! | [`identity`], [`conflicts`], [`sources`], [`planned`] | which records of a remainder are copied, and in which appends |
 //! | [`legacy`] | completes what earlier versions left half done |
 //! | [`lost_timeline`], [`loss`] | damage to the log or the store |
 
@@ -12,6 +12,7 @@ pub(super) mod alignment;
 mod catch_up;
 mod conflicts;
 mod history;
+mod identity;
 mod join;
 mod legacy;
 pub(crate) mod loss;

@@ -1,11 +1,11 @@
 //! Appends the records that only a diverged log has. They get new ids and offsets, and keep their idempotency keys,
 //! producer sequences and sources, by which a request that was retried elsewhere is left out.
 
-use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::time::{Duration, UNIX_EPOCH};
 
 use quantity::counted;
-use rtrans::{Batch, KeyedAppend, Log, Place, Reader, Record, RecordRef, TransId};
+use rtrans::{Batch, KeyedAppend, Log, Reader, Record, RecordRef, TransId};
 use sealer::{Drops, Stamp};
 
 use crate::error::{Error, Superseded};
@@ -14,14 +14,14 @@ use crate::log::damage::{DamageCheck, append_time};
 use crate::log::journal_link::first_present;
 use crate::metadata::deletions::Deletions;
 use crate::metadata::diverged::DivergedLog;
-use crate::metadata::recovered::{Presence, RecoveredRun};
+use crate::metadata::recovered::Presence;
 use crate::metadata::settings::PARTITIONS;
 use crate::stream::deletion::requests::ErasureRequest;
 use crate::stream::recovery::conflicts::{Conflicts, Retry};
 use crate::stream::recovery::history::{Prefix, TableHistory, first_not_in, sealer_position, timelines_of};
+use crate::stream::recovery::identity::Identities;
 use crate::stream::recovery::legacy;
 use crate::stream::recovery::loss::corrupt_ranges;
-use crate::stream::recovery::lost_timeline::first_different_after_damage;
 use crate::stream::recovery::planned::{PlannedRun, extend_plan, key_of_copy};
 use crate::stream::recovery::sources::DivergedSources;
 use crate::stream::{NamedStream, rows};
@@ -36,9 +36,7 @@ struct Remainder<'a> {
     old: &'a Reader,
     prefix: Prefix,
     has_missed_partitions: bool,
-    /// The last record of each timeline in the stream's log or table.
-    timelines: BTreeMap<u64, u64>,
-    recovered: Vec<RecoveredRun>,
+    identities: Identities,
     /// The ids in the old log that its directory has erased.
     erased: IdSet,
     /// The ids that the stream has for such records.
@@ -83,27 +81,19 @@ impl NamedStream {
         drops.extend(own.past_drops().iter().map(|drop| drop.until(sealer.get() - 1)));
         state.update_metadata(|metadata, _| *metadata = merged)?;
 
-        let has_lost_sealed = prefix.unsealed < old.first_id().min(sealer);
-        if has_lost_sealed {
-            let first = prefix.unsealed;
-            let last = old.first_id().get() - 1;
-            tracing::warn!(
-                stream = state.name,
-                "records {first} to {last} of this directory are in neither its log nor the table: they are lost, \
-                 unless they were erased or had expired"
-            );
-        }
         let wanted = prefix.unsealed.max(old.first_id());
         let first = first_present(old, wanted);
+        let mut remainder = Remainder::new(self, log, table, &diverged, prefix)?;
+        remainder.identities.match_by_time(old, first, log.reader(), table)?;
+        let has_lost_sealed = remainder.warn_of_lost_rows(sealer)?;
         if first > wanted {
             let reason = format!("its records {wanted} to {} were only in the bucket", first.get() - 1);
             incomplete = Some(Error::data_dir(reason));
-        } else if let Some(ids) = corrupt_ranges(old, first)?.first() {
+        } else if let Some(ids) = corrupt_ranges(old, first)?.iter().find(|ids| remainder.lacks_any(ids)) {
             incomplete =
                 Some(Error::data_dir(format!("its records {} to {} are corrupt", ids.start(), ids.end())));
         }
 
-        let mut remainder = Remainder::new(self, log, table, &diverged, prefix)?;
         let mut sources = DivergedSources::new(old.sources()?, &log.reader().sources()?, prefix.end);
         let runs = remainder.plan(first, &mut sources)?;
         let to_erase =
@@ -130,7 +120,6 @@ fn common_prefix(
 ) -> Result<(Prefix, Option<Error>), Error> {
     let old = &diverged.log;
     let shared = first_not_in(old, &timelines_of(log.reader()));
-    let shared = first_different_after_damage(old, log.reader(), shared)?;
     let sealer = sealer_position(old)?.max(shared);
     Ok(match table.prefix_of(old)? {
         Some(prefix) if diverged.is_unregistered && prefix.unsealed < sealer => {
@@ -156,11 +145,6 @@ impl<'a> Remainder<'a> {
         prefix: Prefix,
     ) -> Result<Remainder<'a>, Error> {
         let old = &diverged.log;
-        let mut timelines = table.origin.sealed_timelines();
-        for (timeline, last) in timelines_of(log.reader()) {
-            timelines.insert(timeline, last.max(timelines.get(&timeline).copied().unwrap_or(0)));
-        }
-
         let mut erased = diverged.metadata.deletions.erased.within(0..sealer_position(old)?.get());
         for request in
             diverged.erasures.iter().filter(|request| !legacy::has_table_ids(request, table, prefix))
@@ -171,7 +155,6 @@ impl<'a> Remainder<'a> {
         let metadata = stream.state.metadata();
         let deletions = &metadata.deletions;
         let erased = erased.union(&deletions.erased.within(0..first_not_in(old, &deletions.erased_on).get()));
-        let recovered = metadata.recovered.clone();
         let to_erase = erased.within(0..prefix.end.get());
 
         Ok(Remainder {
@@ -180,8 +163,7 @@ impl<'a> Remainder<'a> {
             table,
             old,
             prefix,
-            timelines,
-            recovered,
+            identities: Identities::new(log.reader(), table, metadata.recovered.clone()),
             erased,
             to_erase,
             has_missed_partitions: metadata.setting(PARTITIONS) != diverged.metadata.setting(PARTITIONS),
@@ -192,27 +174,39 @@ impl<'a> Remainder<'a> {
         })
     }
 
-    fn last_of(&self, timeline: u64) -> u64 {
-        self.timelines.get(&timeline).copied().unwrap_or(0)
-    }
-
-    /// Returns the place of the first append of a record of the old log.
-    fn original_of(&self, id: TransId) -> Place {
-        let place = self.old.place(id);
-        self.recovered.iter().find_map(|run| run.original_of(place)).unwrap_or(place)
-    }
-
     /// Finds a record after the prefix of the old log in the stream.
     fn find(&self, id: TransId) -> Presence {
         if id < self.prefix.unsealed {
             return self.table.shifted(self.prefix, id.get()).map_or(Presence::LeftOut, Presence::At);
         }
-        let last_of = |timeline| self.last_of(timeline);
-        let original = self.original_of(id);
-        if original.id.get() <= last_of(original.timeline()) {
-            return Presence::At(original.id.get());
+        self.identities.find(self.old.place(id))
+    }
+
+    fn lacks_any(&self, ids: &RangeInclusive<TransId>) -> bool {
+        let ids = ids.start().get()..=ids.end().get();
+        ids.filter_map(TransId::new).any(|id| self.find(id) == Presence::Missing)
+    }
+
+    /// Names the records before `sealer` that were only rows of a table which the store no longer has, because the old log
+    /// has trimmed, skipped or lost them. Returns whether there are any.
+    fn warn_of_lost_rows(&self, sealer: TransId) -> Result<bool, Error> {
+        let unsealed = self.prefix.unsealed;
+        let Some(last_sealed) = sealer.previous().filter(|last| *last >= unsealed) else { return Ok(false) };
+        let trimmed =
+            self.old.first_id().previous().filter(|last| *last >= unsealed).map(|last| unsealed..=last);
+        let gaps =
+            self.old.gaps()?.into_iter().map(|(first, last)| first.max(unsealed)..=last.min(last_sealed));
+        let lost: Vec<_> = trimmed.into_iter().chain(gaps.filter(|ids| self.lacks_any(ids))).collect();
+        for ids in &lost {
+            tracing::warn!(
+                stream = self.stream.name(),
+                "records {} to {} of this directory are in neither its log nor the table: they are lost, unless they were \
+                 erased or had expired",
+                ids.start(),
+                ids.end()
+            );
         }
-        self.recovered.iter().map(|run| run.find(original, last_of)).max().unwrap_or(Presence::Missing)
+        Ok(!lost.is_empty())
     }
 
     /// Decides what becomes of each record from `first` on. Changes nothing.
@@ -293,9 +287,9 @@ impl<'a> Remainder<'a> {
     ) {
         let (keyed, retry) = conflicts.retry_of(record.id).unzip();
         let resent = if let Some(Retry::At(id)) = retry { Some(id) } else { None };
-        let original = self.original_of(record.id);
+        let original = self.identities.original_of(self.old.place(record.id));
         let is_erased = self.erased.contains(record.id.get());
-        let is_stale = conflicts.is_stale(record, self.last_of(original.timeline()) > 0);
+        let is_stale = conflicts.is_stale(record, self.identities.last_of(original.timeline()) > 0);
         let is_withheld = retry == Some(Retry::MaybeErased);
         let is_kept = !is_erased && !is_stale && !is_withheld;
         let (run, append) =
@@ -335,9 +329,7 @@ impl<'a> Remainder<'a> {
         let mut add = |record: &Record| {
             let id = record.id.get();
             if !own.contains(id) {
-                let is_copy =
-                    self.recovered.iter().any(|run| (run.after + 1..=self.last_of(run.onto)).contains(&id));
-                conflicts.add_write(record, is_copy);
+                conflicts.add_write(record, self.identities.is_copy(id));
             }
         };
         for record in rows::from_log_or_table(log.reader(), self.table.chain.store(), since..log.next_id()) {
@@ -398,7 +390,7 @@ impl<'a> Remainder<'a> {
                 let mut records = Vec::new();
                 for record in self.old.scan(append.ids.clone()) {
                     let record = record?;
-                    if run.copied.contains(self.original_of(record.id).id.get()) {
+                    if run.copied.contains(self.identities.original_of(self.old.place(record.id)).id.get()) {
                         records.push(drops.strip(&record).unwrap_or(record));
                     }
                 }

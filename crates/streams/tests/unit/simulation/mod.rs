@@ -12,9 +12,10 @@ mod recovery;
 mod requests;
 mod run;
 mod server;
+mod warnings;
 
 use host::sim::repetitions;
-use operator::{Harm, Operator, Survivor};
+use operator::{Harm, Lost, Mishap, Operator, Survivor};
 
 fn seeds(count: u64) -> std::ops::Range<u64> {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
@@ -92,8 +93,28 @@ fn a_set_aside_stream_that_the_journal_lacks_names_the_records_that_were_only_in
 }
 
 #[test]
+fn a_directory_names_the_records_that_its_log_has_lost_and_a_restored_table_lacks() {
+    Operator::new(1).restore_store_without_only_row();
+}
+
+#[test]
 fn a_directory_that_has_lost_a_timeline_doubles_no_record_of_a_restored_journal() {
-    Operator::new(1_612_449_143).run(40);
+    Operator::new(1).lose_timeline(Lost::Later, Mishap::StoreIsRestored);
+}
+
+#[test]
+fn a_directory_that_has_lost_all_timelines_doubles_no_record_of_a_restored_journal() {
+    Operator::new(1).lose_timeline(Lost::All, Mishap::StoreIsRestored);
+}
+
+#[test]
+fn a_stream_that_has_lost_a_timeline_gets_no_record_of_an_intact_directory_twice() {
+    Operator::new(1).lose_timeline(Lost::Later, Mishap::DirectoryReturns);
+}
+
+#[test]
+fn a_stream_that_has_lost_all_timelines_gets_no_record_of_an_intact_directory_twice() {
+    Operator::new(1).lose_timeline(Lost::All, Mishap::DirectoryReturns);
 }
 
 /// Harms each object of a small store in turn. Returns how many rows that has cost in all.

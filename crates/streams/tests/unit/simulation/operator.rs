@@ -9,14 +9,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use host::locked;
 use host::sim::{Random, SimDisk};
-use rtrans::{Reader, TransId};
 use sealer::Depth;
 
 use super::bucket::Bucket;
 use super::machine::{GRACE, World};
 use super::server::{Command, SimServer, client_of, run_after, store_of};
+use super::warnings;
 use crate::{
-    AcceptLoss, Append, Error, IfClaimed, Losses, NotOwner, Remove, StartRole, check_journals, journal_gaps,
+    AcceptLoss, Ack, Append, Error, IfClaimed, Losses, NotOwner, Remove, StartRole, check_journals,
+    journal_gaps,
 };
 
 const NAMES: [&str; 2] = ["orders", "clicks"];
@@ -43,6 +44,20 @@ pub(super) enum Survivor {
     Empty,
 }
 
+/// Which timelines of a log lose their start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Lost {
+    All,
+    Later,
+}
+
+/// How a damaged log meets an intact copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Mishap {
+    StoreIsRestored,
+    DirectoryReturns,
+}
+
 pub(super) struct Operator {
     random: Random,
     world: World,
@@ -60,6 +75,7 @@ pub(super) struct Operator {
 
 impl Operator {
     pub(super) fn new(seed: u64) -> Operator {
+        warnings::take();
         let world = World::new();
         let bucket = Arc::default();
         let owner = Command::new(client_of(&bucket), &SimDisk::new(seed)).start(&world).unwrap();
@@ -149,6 +165,55 @@ impl Operator {
         self.append(1, 0);
         self.restore_store(Some(true));
         assert_eq!(self.rows[1].values().copied().collect::<Vec<_>>(), [2, 3, 4, 5]);
+    }
+
+    /// Damages the journal's copy of the first records of a timeline, whose later records are intact and unsealed.
+    pub(super) fn lose_timeline(mut self, lost: Lost, mishap: Mishap) {
+        (0..4).for_each(|_| self.append(0, if lost == Lost::Later { LARGE_BYTES } else { 0 }));
+        self.seal();
+        self.checkpoint();
+        // Only a directory that acknowledges from its disk keeps its log when it returns.
+        self.stop_owner(true);
+        let disk = self.new_disk();
+        self.start(Command { ack: Some(Ack::Disk), ..Command::new(client_of(&self.bucket), &disk) });
+        self.append(0, 0);
+        self.checkpoint();
+        run_after(&self.world, &self.owner, Duration::from_secs(3));
+        let part = self.newest_part();
+        (0..2).for_each(|_| self.append(0, 0));
+        run_after(&self.world, &self.owner, Duration::from_secs(3));
+        let intact = [self.uids - 1, self.uids];
+        self.backup = Some(self.objects());
+
+        self.harm(&part, Harm::Damage, Survivor::Empty);
+        if mishap == Mishap::StoreIsRestored {
+            self.restore_store(Some(true));
+        } else {
+            self.start_old_directory(&disk);
+            self.check();
+        }
+        assert!(intact.iter().all(|uid| self.rows[0].contains_key(uid)));
+    }
+
+    /// Restores a copy from before the sealing of a record that the log has lost since.
+    pub(super) fn restore_store_without_only_row(mut self) {
+        (0..4).for_each(|_| self.append(0, LARGE_BYTES));
+        self.seal();
+        self.checkpoint();
+        self.hand_over();
+        self.backup = Some(self.objects());
+        self.append(0, 0);
+        let lost = self.uids;
+        self.seal();
+        self.checkpoint();
+
+        assert_eq!(self.harm(&self.newest_part(), Harm::Damage, Survivor::Empty), 0);
+        self.restore_store(Some(true));
+        assert!(!self.rows[0].contains_key(&lost));
+    }
+
+    fn newest_part(&self) -> String {
+        self.objects().into_keys().rfind(|name| name.starts_with("_logs/")).unwrap()
     }
 
     pub(super) fn objects(&self) -> Objects {
@@ -248,7 +313,6 @@ impl Operator {
                 Err(error) if error.to_string().contains("--take-over") => return false,
                 Err(error) => panic!("{name}: {error}"),
             };
-            self.name_losses_of_set_aside_logs(index);
             if !losses.store.is_empty() || !losses.damaged.is_empty() || !losses.journal_objects.is_empty() {
                 println!("accept in {name}: {losses:?}");
                 self.name_losses(index, &losses);
@@ -267,27 +331,15 @@ impl Operator {
         self.named.extend(self.rows[stream].iter().filter(|(_, id)| is_named(id)).map(|(uid, _)| *uid));
     }
 
-    /// A log that damage has cut off from its table is set aside, with a warning that names its corrupt records.
-    fn name_losses_of_set_aside_logs(&mut self, stream: usize) {
-        let disk = &self.owner.machine.disk;
-        for entry in disk.disk().list("set-aside".as_ref()).unwrap_or_default() {
-            if !entry.name.to_string_lossy().starts_with(NAMES[stream]) {
-                continue;
-            }
-            let path = std::path::Path::new("set-aside").join(&entry.name).join("log");
-            let log = Reader::open_on(&disk.folders()(&path)).unwrap();
-            let is_corrupt =
-                |id: u64| matches!(log.read(TransId::new(id).unwrap()), Err(rtrans::Error::Corrupt(_)));
-            self.named
-                .extend(self.rows[stream].iter().filter(|(_, id)| is_corrupt(**id)).map(|(uid, _)| *uid));
-        }
-    }
-
     /// Checks that the owner is healthy and has every row whose loss was not named. Forgets the lost ones.
     fn check(&mut self) {
         assert_eq!(self.owner.machine.streams.health(), []);
+        let warnings = warnings::take();
         for (stream, expected) in self.rows.iter_mut().enumerate() {
             let found = rows(&self.world, &self.owner, stream);
+            for ids in warnings.iter().filter_map(|warning| warning.records_of(NAMES[stream])) {
+                expected.retain(|_, id| !ids.contains(id));
+            }
             let lost: Vec<_> =
                 expected.keys().filter(|uid| !found.contains_key(uid) && !self.named.contains(uid)).collect();
             assert!(lost.is_empty(), "{} has silently lost {lost:?}", NAMES[stream]);
@@ -321,7 +373,6 @@ impl Operator {
         let Some(backup) = self.backup.take() else { return };
         let is_clean = self.random.once_in(2);
         let has_absent_files = self.has_absent_files();
-        let only_in_tables = self.rows_without_records();
         let last = self.stop_owner(is_clean);
         *locked(&self.bucket.objects) = backup;
         self.old_disks.clear();
@@ -329,7 +380,6 @@ impl Operator {
             println!("restore the store, and start the last owner");
             self.start(Command::new(client_of(&self.bucket), &last));
             self.recover_set_aside(&last);
-            self.named.extend(only_in_tables);
             return self.check();
         }
         println!("restore the store, and start another server");
@@ -343,24 +393,7 @@ impl Operator {
             rows.extend(before);
         }
         self.recover_set_aside(&last);
-        self.named.extend(only_in_tables);
         self.check();
-    }
-
-    /// Returns the rows whose records the owner's logs have lost, so that a restore may remove them.
-    fn rows_without_records(&self) -> Vec<u64> {
-        let mut uids = Vec::new();
-        for (name, rows) in NAMES.into_iter().zip(&self.rows) {
-            let Ok(stream) = self.owner.machine.streams.find(name) else { continue };
-            let log = stream.reader().unwrap();
-            let gaps = log.gaps().unwrap();
-            let is_lost = |id: u64| {
-                id < log.first_id().get()
-                    || gaps.iter().any(|(first, last)| (first.get()..=last.get()).contains(&id))
-            };
-            uids.extend(rows.iter().filter(|(_, id)| is_lost(**id)).map(|(uid, _)| *uid));
-        }
-        uids
     }
 
     /// Returns whether some records of the owner's logs are only in the bucket, so that a restore may remove them.
@@ -398,11 +431,15 @@ impl Operator {
         if self.random.once_in(2) {
             self.stand_by(&disk);
         } else {
-            self.stop_owner(false);
-            self.start(Command::new(client_of(&self.bucket), &disk));
+            self.start_old_directory(&disk);
         }
         self.recover_set_aside(&disk);
         self.check();
+    }
+
+    fn start_old_directory(&mut self, disk: &SimDisk) {
+        self.stop_owner(false);
+        self.start(Command::new(client_of(&self.bucket), disk));
     }
 
     fn harm_random_object(&mut self) {
@@ -431,7 +468,12 @@ impl Operator {
             run_after(&self.world, &self.owner, Duration::from_mins(1));
         }
         let old = self.stop_owner(survivor == Survivor::Running);
-        let disk = if survivor == Survivor::Restarted { old } else { self.new_disk() };
+        let disk = if survivor == Survivor::Restarted {
+            old
+        } else {
+            self.old_disks.push(old);
+            self.new_disk()
+        };
         self.start(Command::new(client_of(&self.bucket), &disk));
         self.check();
         let lost = before - count(self);
