@@ -125,7 +125,7 @@ fn column_remarks(stream: &str, column: &Column, option: &str) -> Vec<String> {
             if has_dash { format!("{option} -- {arguments}") } else { format!(" {arguments}{option}") };
         lines.push(format!("  to fix it: loghold stream pin{arguments}"));
         if pin_type == "text" && kind != "bool" {
-            lines.push(format!("  SQL must then cast {name} to calculate with it"));
+            lines.push(format!("  SQL must then use TRY_CAST to calculate with {name}"));
         }
         match (kind.as_str(), pin_type.as_str()) {
             ("time", "long") => lines.push("  earlier values with a fraction then move to _rest".to_owned()),

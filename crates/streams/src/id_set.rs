@@ -43,11 +43,6 @@ impl IdSet {
         self.0.max()
     }
 
-    /// Returns the shortest range that has all ids.
-    pub(crate) fn span(&self) -> Range<u64> {
-        self.0.min().zip(self.0.max()).map_or(0..0, |(first, last)| first..last + 1)
-    }
-
     /// Returns the id that has `index` lower ones.
     pub(crate) fn nth(&self, index: u64) -> Option<u64> {
         self.0.select(index)

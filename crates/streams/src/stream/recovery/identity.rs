@@ -2,9 +2,10 @@
 //!
 //! A record is identified by the id and the timeline of its first append. Damage to the start of a timeline makes a log
 //! count its records to an earlier one, so two logs can disagree about that. A record that seems to be missing is
-//! therefore also searched by its id and the microsecond of its append, which rows and copies keep.
+//! therefore also searched by its id and the microsecond of its append, which rows and copies keep. The same
+//! time shows whether a record that seems to be common is.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::SystemTime;
 
@@ -13,7 +14,6 @@ use rtrans::{Place, Reader, Record, TransId};
 use crate::error::Error;
 use crate::id_set::IdSet;
 use crate::log::damage::append_time;
-use crate::log::journal_link::first_present;
 use crate::metadata::recovered::{Presence, RecoveredRun};
 use crate::stream::recovery::history::{TableHistory, timelines_of};
 use crate::stream::rows;
@@ -22,14 +22,28 @@ pub(super) struct Identities {
     /// The last record of each timeline in the stream's log or table.
     timelines: BTreeMap<u64, u64>,
     recovered: Vec<RecoveredRun>,
+    /// By timeline, the originals that may be erased under another one.
+    doubtful: BTreeMap<u64, IdSet>,
 }
 
-/// The records that a stream lacks by their timelines.
-#[derive(Default)]
+/// The intact records of one timeline that the stream seems to lack, by the ids of their first append.
 struct Missing {
-    /// The timeline and the ids of their first append, by its time.
-    appends: HashMap<SystemTime, Vec<(u64, Range<u64>)>>,
-    ids: IdSet,
+    first: Record,
+    /// Whether neither log has the record before them on this timeline.
+    follows_loss: bool,
+    /// By the first id of each append, its end and its time.
+    appends: BTreeMap<u64, (u64, SystemTime)>,
+}
+
+enum Match {
+    /// The record `last` is the same one. So are the others of its writer up to the record `before`, which differs, even if
+    /// they are erased or corrupt.
+    Same {
+        last: u64,
+        before: u64,
+    },
+    Different,
+    Unknown,
 }
 
 impl Identities {
@@ -38,7 +52,12 @@ impl Identities {
         for (timeline, last) in timelines_of(log) {
             timelines.insert(timeline, last.max(timelines.get(&timeline).copied().unwrap_or(0)));
         }
-        Identities { timelines, recovered }
+        Identities { timelines, recovered, doubtful: BTreeMap::new() }
+    }
+
+    /// Takes the stream's records from `place` on for those of another timeline.
+    pub(super) fn end_timeline_before(&mut self, place: Place) {
+        self.timelines.insert(place.timeline(), place.id.get() - 1);
     }
 
     /// Returns the stream's last id on a timeline, or 0.
@@ -57,7 +76,8 @@ impl Identities {
     }
 
     fn copies_of(&self, run: &RecoveredRun) -> Range<u64> {
-        run.after + 1..self.last_of(run.onto) + 1
+        // The records of a later timeline that has lost its start count to `onto` too.
+        run.after + 1..self.last_of(run.onto).min(run.after + run.copied.len()) + 1
     }
 
     /// Finds a record of another log in the stream.
@@ -70,41 +90,60 @@ impl Identities {
         self.recovered.iter().map(|run| run.find(original, last_of)).max().unwrap_or(Presence::Missing)
     }
 
-    /// Lets `find` recognize the records of `old` from `first` on that the stream has on another timeline. A match also
-    /// counts for the earlier records of that timeline, which may be erased or corrupt.
+    /// Returns whether the stream has erased a record that may be this original, and nothing is left to compare.
+    pub(super) fn may_be_erased(&self, original: Place) -> bool {
+        self.doubtful.get(&original.timeline()).is_some_and(|ids| ids.contains(original.id.get()))
+    }
+
+    /// Lets `find` recognize the records of `old` from `first` on that the stream has on another timeline.
     pub(super) fn match_by_time(
         &mut self,
         old: &Reader,
         first: TransId,
         log: &Reader,
         table: &TableHistory,
+        erased: &IdSet,
     ) -> Result<(), Error> {
-        let missing = self.missing_in(old, first, log, table)?;
-
-        // By the timeline that `old` gives them, the last records that the stream has under their first ids.
         let mut in_place = BTreeMap::new();
-        for_each_record(log, table, missing.ids.span(), |record| {
-            let id = record.id.get();
-            if let Some(timeline) = missing.timeline_of(id, record).filter(|_| !self.is_copy(id)) {
-                in_place.insert(timeline, id.max(in_place.get(&timeline).copied().unwrap_or(0)));
-            }
-        })?;
-
         let mut aliases = Vec::new();
-        for run in self.recovered.iter().filter(|run| missing.ids.count_in(run.first..run.last + 1) > 0) {
-            let mut copied = BTreeMap::new();
-            for_each_record(log, table, self.copies_of(run), |copy| {
-                if let Some(id) = run.original_of(Place::new(copy.id, run.onto)).map(|place| place.id.get())
-                    && let Some(timeline) = missing.timeline_of(id, copy)
-                {
-                    copied.insert(timeline, id.max(copied.get(&timeline).copied().unwrap_or(0)));
+        for (timeline, missing) in self.missing_in(old, first)? {
+            let ids = missing.ids();
+            let mut doubtful = IdSet::default();
+
+            let stored = records(log, table, ids.clone());
+            match missing.compare(stored, |id| (!self.is_copy(id)).then_some(id))? {
+                Match::Same { last, before } => {
+                    let end = self.timelines.values().copied().filter(|end| *end >= last).min();
+                    in_place.insert(timeline, end.unwrap_or(last).min(before - 1));
                 }
-            })?;
-            aliases.extend(copied.into_iter().map(|(timeline, last)| RecoveredRun {
-                timeline,
-                last,
-                ..run.clone()
-            }));
+                // One of the logs may have lost the first record of a timeline.
+                Match::Unknown if missing.follows_loss || !erased.contains(ids.start) => {
+                    doubtful = erased.within(ids.clone());
+                }
+                Match::Unknown | Match::Different => {}
+            }
+
+            let overlaps = |run: &&RecoveredRun| {
+                run.timeline != timeline && run.first < ids.end && ids.start <= run.last
+            };
+            for run in self.recovered.iter().filter(overlaps) {
+                let original = |id| Some(run.original_of(Place::new(TransId::new(id)?, run.onto))?.id.get());
+                match missing.compare(records(log, table, self.copies_of(run)), original)? {
+                    Match::Same { before, .. } => {
+                        aliases.push(RecoveredRun {
+                            timeline,
+                            last: run.last.min(before - 1),
+                            ..run.clone()
+                        });
+                    }
+                    Match::Unknown if run.timeline == 0 => {
+                        doubtful = doubtful
+                            .union(&erased.within(self.copies_of(run)).iter().filter_map(original).collect());
+                    }
+                    Match::Unknown | Match::Different => {}
+                }
+            }
+            self.doubtful.insert(timeline, doubtful);
         }
 
         self.timelines.extend(in_place);
@@ -112,24 +151,12 @@ impl Identities {
         Ok(())
     }
 
-    fn missing_in(
-        &self,
-        old: &Reader,
-        first: TransId,
-        log: &Reader,
-        table: &TableHistory,
-    ) -> Result<Missing, Error> {
-        let mut missing = Missing::default();
+    /// Returns the records of `old` that the stream lacks by their timelines, for each of those.
+    fn missing_in(&self, old: &Reader, first: TransId) -> Result<BTreeMap<u64, Missing>, Error> {
+        let mut timelines = BTreeMap::new();
         if first >= old.next_id() {
-            return Ok(missing);
+            return Ok(timelines);
         }
-
-        // Times stand still after a clock was set back, so two histories can both continue with their last common time.
-        let mut common_time = first.previous().and_then(|last| append_time(old, last));
-        if common_time.is_none() {
-            for_each_record(log, table, first.get() - 1..first.get(), |last| common_time = last.appended_at)?;
-        }
-
         for batch in old.batches(first..old.next_id()).in_passing() {
             let batch = match batch {
                 Err(rtrans::Error::Corrupt(_)) => continue,
@@ -137,62 +164,132 @@ impl Identities {
             };
             for record in batch.records() {
                 let place = old.place(record.id);
-                if self.find(place) != Presence::Missing {
-                    common_time = record.appended_at;
-                } else if let Some(time) = record.appended_at.filter(|time| Some(*time) != common_time) {
-                    missing.add(self.original_of(place), time);
-                }
+                let Some(time) = record.appended_at.filter(|_| self.find(place) == Presence::Missing) else {
+                    continue;
+                };
+                let original = self.original_of(place);
+                let missing = timelines.entry(original.timeline()).or_insert_with(|| {
+                    // A log that has lost all its timelines counts its records to timeline 0.
+                    let known = self.last_of(original.timeline());
+                    let follows_loss =
+                        original.id.get() > known + 1 && (known > 0 || original.timeline() == 0);
+                    let mut first = record.to_record();
+                    first.id = original.id;
+                    Missing { first, follows_loss, appends: BTreeMap::new() }
+                });
+                missing.add(original.id.get(), time);
             }
         }
-        Ok(missing)
+        Ok(timelines)
     }
 }
 
 impl Missing {
-    fn add(&mut self, original: Place, time: SystemTime) {
-        let id = original.id.get();
-        let appends = self.appends.entry(time).or_default();
-        match appends.last_mut() {
-            Some((timeline, ids)) if *timeline == original.timeline() && ids.end == id => ids.end += 1,
-            _ => appends.push((original.timeline(), id..id + 1)),
+    fn add(&mut self, id: u64, time: SystemTime) {
+        match self.appends.range_mut(..id).next_back() {
+            Some((_, (end, last_time))) if (*end, *last_time) == (id, time) => *end += 1,
+            _ => _ = self.appends.insert(id, (id + 1, time)),
         }
-        self.ids.insert(id);
     }
 
-    /// Returns the timeline of the missing record that was first appended as `id`, at the same time as `record`.
-    fn timeline_of(&self, id: u64, record: &Record) -> Option<u64> {
-        let appends = self.appends.get(&record.appended_at?)?;
-        appends.iter().find(|(_, ids)| ids.contains(&id)).map(|(timeline, _)| *timeline)
+    fn ids(&self) -> Range<u64> {
+        let ends = self.appends.first_key_value().zip(self.appends.last_key_value());
+        ends.map_or(0..0, |((first, _), (_, (end, _)))| *first..*end)
+    }
+
+    /// Compares the stream's records up to the first that differs. `original` returns the id of a record's first append, if
+    /// it can be one of these.
+    fn compare(
+        &self,
+        stored: impl Iterator<Item = Result<Record, Error>>,
+        original: impl Fn(u64) -> Option<u64>,
+    ) -> Result<Match, Error> {
+        let mut same = None;
+        for record in stored {
+            let record = record?;
+            let id = original(record.id.get());
+            match id.map_or(Some(false), |id| self.is_same(id, &record)) {
+                Some(true) => same = id,
+                Some(false) => {
+                    let before = id.unwrap_or(record.id.get());
+                    return Ok(same.map_or(Match::Different, |last| Match::Same { last, before }));
+                }
+                None => {}
+            }
+        }
+        Ok(same.map_or(Match::Unknown, |last| Match::Same { last, before: u64::MAX }))
+    }
+
+    /// Returns whether `record` is the one that was first appended as `id`, or `None` if its time proves nothing.
+    fn is_same(&self, id: u64, record: &Record) -> Option<bool> {
+        let (_, &(_, time)) = self.appends.range(..=id).next_back().filter(|(_, (end, _))| id < *end)?;
+        let has_same_time = record.appended_at? == time;
+        if !has_same_time || Some(time) != self.first.appended_at {
+            return Some(has_same_time);
+        }
+        // Times stand still after a clock was set back, so two histories can both begin with the time of their last common
+        // batch.
+        let is_first = self.follows_loss && id == self.first.id.get();
+        (is_first && rows::has_same_content(&self.first, record)).then_some(true)
     }
 }
 
-/// Visits the intact records among `ids`. The log comes first, because it also has the times of erased and expired rows.
-fn for_each_record(
+/// Returns the first record of `old` that the stream lacks, if that is before `shared`, where their timelines part. A log
+/// that has lost the start of a timeline counts that writer's records to its predecessor, who may have had others.
+pub(super) fn hidden_divergence(
+    old: &Reader,
+    shared: TransId,
     log: &Reader,
     table: &TableHistory,
-    ids: Range<u64>,
-    mut visit: impl FnMut(&Record),
-) -> Result<(), Error> {
-    let [start, end] = [ids.start, ids.end].map(|id| TransId::new(id).unwrap_or(TransId::FIRST));
-    // A row is cheaper than a data file that is only in the bucket.
-    let in_log = first_present(log, start.max(log.first_id())).min(table.end).max(start).max(log.first_id());
-    let mut read = IdSet::default();
-    for record in (in_log < end.min(log.next_id())).then(|| log.scan(in_log..end)).into_iter().flatten() {
-        let record = match record {
-            Err(rtrans::Error::Corrupt(_)) => continue,
-            record => record?,
-        };
-        read.insert(record.id.get());
-        visit(&record);
+    erased: &IdSet,
+) -> Result<Option<TransId>, Error> {
+    let is_same = |record: &Record| {
+        let time = if old.is_absent(record.id) { None } else { append_time(old, record.id) };
+        Some(time? == record.appended_at?)
+    };
+    let Some(last) = shared.previous().filter(|last| *last >= old.first_id()) else { return Ok(None) };
+    let stored = records(log, table, last.get()..shared.get()).next().transpose()?;
+    if stored.as_ref().and_then(is_same) != Some(false) {
+        return Ok(None);
     }
 
-    let mut sealed = IdSet::default();
-    sealed.insert_range(start.get()..end.min(table.end).get());
-    for row in rows::records(table.chain.store(), sealed.without(&read).span()) {
-        match row {
-            Err(Error::Tables(sealer::Error::Damaged { .. })) => break,
-            row => visit(&row?),
+    let start = old.timelines().into_iter().rfind(|start| start.id <= last).map(|start| start.id);
+    let mut first = start.unwrap_or(TransId::FIRST).max(old.first_id());
+    for record in records(log, table, first.get()..shared.get()) {
+        let record = record?;
+        match is_same(&record) {
+            Some(true) => first = record.id.next(),
+            Some(false) => break,
+            None => {}
         }
     }
-    Ok(())
+    Ok(TransId::new(erased.first_absent(first.get())))
+}
+
+/// Reads the intact records among `ids`. Sealed ones come from the table, because the log may have skipped or lost them.
+fn records<'a>(
+    log: &Reader,
+    table: &'a TableHistory,
+    ids: Range<u64>,
+) -> impl Iterator<Item = Result<Record, Error>> + use<'a> {
+    let sealed_end = ids.end.min(table.end.get());
+    let mut unread = ids.start;
+    let mut rows = rows::records(table.chain.store(), unread..sealed_end);
+    let sealed = std::iter::from_fn(move || {
+        loop {
+            match rows.next()? {
+                Err(Error::Tables(sealer::Error::Damaged { .. })) => {
+                    unread = table.chain.live_from(unread, 0)?.last_transid + 1;
+                    rows = rows::records(table.chain.store(), unread..sealed_end);
+                }
+                row => return Some(row.inspect(|row| unread = row.id.get() + 1)),
+            }
+        }
+    });
+
+    let [start, end] = [ids.start, ids.end].map(|id| TransId::new(id).unwrap_or(TransId::FIRST));
+    let unsealed = start.max(table.end).max(log.first_id())..end.min(log.next_id());
+    let unsealed = (!unsealed.is_empty()).then(|| log.scan(unsealed)).into_iter().flatten();
+    let intact = unsealed.filter(|record| !matches!(record, Err(rtrans::Error::Corrupt(_))));
+    sealed.chain(intact.map(|record| Ok(record?)))
 }

@@ -19,7 +19,7 @@ use crate::metadata::settings::PARTITIONS;
 use crate::stream::deletion::requests::ErasureRequest;
 use crate::stream::recovery::conflicts::{Conflicts, Retry};
 use crate::stream::recovery::history::{Prefix, TableHistory, first_not_in, sealer_position, timelines_of};
-use crate::stream::recovery::identity::Identities;
+use crate::stream::recovery::identity::{Identities, hidden_divergence};
 use crate::stream::recovery::legacy;
 use crate::stream::recovery::loss::corrupt_ranges;
 use crate::stream::recovery::planned::{PlannedRun, extend_plan, key_of_copy};
@@ -45,8 +45,9 @@ struct Remainder<'a> {
     missing_keys: Vec<KeyedAppend>,
     /// How many records of a compacted topic are left out, because their keys were written since.
     stale: u64,
-    /// How many records may have been retried, and how many of those are left out because the retry may be erased.
+    /// How many records may have been retried.
     uncertain: u64,
+    /// How many are left out because the stream may have erased them.
     withheld: u64,
 }
 
@@ -73,7 +74,12 @@ impl NamedStream {
         let old = &diverged.log;
         let own = &diverged.metadata.deletions;
         let sealer = sealer_position(old)?;
-        let (prefix, mut incomplete) = common_prefix(&diverged, log, table)?;
+        let shared = first_not_in(old, &timelines_of(log.reader()));
+        let hidden = hidden_divergence(old, shared, log.reader(), table, &current.deletions.erased)?;
+        let (prefix, mut incomplete) = match hidden {
+            Some(end) => (Prefix { end, unsealed: end, is_source: false }, None),
+            None => common_prefix(&diverged, shared, table)?,
+        };
         // Its erased ids become requests, because the table may still have their rows.
         let Deletions { purged_upto, drops, .. } = own.without_ids(prefix.end.get(), u64::MAX - 1);
         merged.deletions = current.deletions.union(&Deletions { purged_upto, drops, ..Deletions::default() });
@@ -83,8 +89,8 @@ impl NamedStream {
 
         let wanted = prefix.unsealed.max(old.first_id());
         let first = first_present(old, wanted);
-        let mut remainder = Remainder::new(self, log, table, &diverged, prefix)?;
-        remainder.identities.match_by_time(old, first, log.reader(), table)?;
+        let mut remainder = Remainder::new(self, log, table, &diverged, prefix, hidden)?;
+        remainder.identities.match_by_time(old, first, log.reader(), table, &state.deletions().erased)?;
         let has_lost_sealed = remainder.warn_of_lost_rows(sealer)?;
         if first > wanted {
             let reason = format!("its records {wanted} to {} were only in the bucket", first.get() - 1);
@@ -112,14 +118,14 @@ impl NamedStream {
     }
 }
 
-/// Returns what a diverged log has in common with the stream's log and table, and the reason if that is uncertain.
+/// Returns what a diverged log has in common with the stream's table, and the reason if that is uncertain. The stream's log
+/// has its records before `shared`.
 fn common_prefix(
     diverged: &DivergedLog<ErasureRequest>,
-    log: &Log,
+    shared: TransId,
     table: &TableHistory,
 ) -> Result<(Prefix, Option<Error>), Error> {
     let old = &diverged.log;
-    let shared = first_not_in(old, &timelines_of(log.reader()));
     let sealer = sealer_position(old)?.max(shared);
     Ok(match table.prefix_of(old)? {
         Some(prefix) if diverged.is_unregistered && prefix.unsealed < sealer => {
@@ -137,12 +143,14 @@ fn common_prefix(
 }
 
 impl<'a> Remainder<'a> {
+    /// From the record `hidden` on, the old log differs from the stream, whatever their timelines say.
     fn new(
         stream: &'a NamedStream,
         log: &'a Log,
         table: &'a TableHistory,
         diverged: &'a DivergedLog<ErasureRequest>,
         prefix: Prefix,
+        hidden: Option<TransId>,
     ) -> Result<Remainder<'a>, Error> {
         let old = &diverged.log;
         let mut erased = diverged.metadata.deletions.erased.within(0..sealer_position(old)?.get());
@@ -154,7 +162,13 @@ impl<'a> Remainder<'a> {
         }
         let metadata = stream.state.metadata();
         let deletions = &metadata.deletions;
-        let erased = erased.union(&deletions.erased.within(0..first_not_in(old, &deletions.erased_on).get()));
+        let mut identities = Identities::new(log.reader(), table, metadata.recovered.clone());
+        let mut reached = first_not_in(old, &deletions.erased_on);
+        if let Some(hidden) = hidden {
+            identities.end_timeline_before(old.place(hidden));
+            reached = reached.min(hidden);
+        }
+        let erased = erased.union(&deletions.erased.within(0..reached.get()));
         let to_erase = erased.within(0..prefix.end.get());
 
         Ok(Remainder {
@@ -163,7 +177,7 @@ impl<'a> Remainder<'a> {
             table,
             old,
             prefix,
-            identities: Identities::new(log.reader(), table, metadata.recovered.clone()),
+            identities,
             erased,
             to_erase,
             has_missed_partitions: metadata.setting(PARTITIONS) != diverged.metadata.setting(PARTITIONS),
@@ -290,7 +304,7 @@ impl<'a> Remainder<'a> {
         let original = self.identities.original_of(self.old.place(record.id));
         let is_erased = self.erased.contains(record.id.get());
         let is_stale = conflicts.is_stale(record, self.identities.last_of(original.timeline()) > 0);
-        let is_withheld = retry == Some(Retry::MaybeErased);
+        let is_withheld = retry == Some(Retry::MaybeErased) || self.identities.may_be_erased(original);
         let is_kept = !is_erased && !is_stale && !is_withheld;
         let (run, append) =
             extend_plan(runs, record, original, keyed.filter(|_| resent.is_none() && !is_withheld));
@@ -348,18 +362,17 @@ impl<'a> Remainder<'a> {
 
     /// Warns of possible duplicates, and returns why records were left out that only the old log has.
     fn report(&self) -> Option<Error> {
-        let retried = "may have been retried on another server";
         if self.uncertain > 0 {
             let records = counted(self.uncertain, "recovered record");
             tracing::warn!(
                 stream = self.stream.name(),
-                "{records} {retried}, whose keys of that time are trimmed: check the table for duplicates"
+                "{records} may have been retried on another server, whose keys of that time are trimmed: check the table for duplicates"
             );
         }
         let (count, reason) = match (self.withheld, self.stale) {
             (0, 0) => return None,
-            (0, stale) => (stale, "would have replaced newer values of a compacted topic".to_owned()),
-            (withheld, _) => (withheld, format!("{retried}, and erased there")),
+            (0, stale) => (stale, "would have replaced newer values of a compacted topic"),
+            (withheld, _) => (withheld, "may have been stored on another server too, and erased there"),
         };
         Some(Error::data_dir(format!("the recovery left out {} that {reason}", counted(count, "record"))))
     }

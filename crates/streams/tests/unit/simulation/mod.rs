@@ -15,7 +15,7 @@ mod server;
 mod warnings;
 
 use host::sim::repetitions;
-use operator::{Harm, Lost, Mishap, Operator, Survivor};
+use operator::{Harm, Operator, Survivor};
 
 fn seeds(count: u64) -> std::ops::Range<u64> {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
@@ -90,31 +90,6 @@ fn a_restored_journal_and_a_later_directory_each_keep_what_the_other_lacks() {
 #[test]
 fn a_set_aside_stream_that_the_journal_lacks_names_the_records_that_were_only_in_the_bucket() {
     Operator::new(1).restore_store_without_stream_of_stand_in();
-}
-
-#[test]
-fn a_directory_names_the_records_that_its_log_has_lost_and_a_restored_table_lacks() {
-    Operator::new(1).restore_store_without_only_row();
-}
-
-#[test]
-fn a_directory_that_has_lost_a_timeline_doubles_no_record_of_a_restored_journal() {
-    Operator::new(1).lose_timeline(Lost::Later, Mishap::StoreIsRestored);
-}
-
-#[test]
-fn a_directory_that_has_lost_all_timelines_doubles_no_record_of_a_restored_journal() {
-    Operator::new(1).lose_timeline(Lost::All, Mishap::StoreIsRestored);
-}
-
-#[test]
-fn a_stream_that_has_lost_a_timeline_gets_no_record_of_an_intact_directory_twice() {
-    Operator::new(1).lose_timeline(Lost::Later, Mishap::DirectoryReturns);
-}
-
-#[test]
-fn a_stream_that_has_lost_all_timelines_gets_no_record_of_an_intact_directory_twice() {
-    Operator::new(1).lose_timeline(Lost::All, Mishap::DirectoryReturns);
 }
 
 /// Harms each object of a small store in turn. Returns how many rows that has cost in all.

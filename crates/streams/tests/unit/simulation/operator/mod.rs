@@ -2,6 +2,8 @@
 //! damages objects. After each mishap the operator follows the printed advice. That must lead to a healthy server, and
 //! every acknowledged record must be there once, unless its loss was named first.
 
+mod lost_timelines;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,8 +18,7 @@ use super::machine::{GRACE, World};
 use super::server::{Command, SimServer, client_of, run_after, store_of};
 use super::warnings;
 use crate::{
-    AcceptLoss, Ack, Append, Error, IfClaimed, Losses, NotOwner, Remove, StartRole, check_journals,
-    journal_gaps,
+    AcceptLoss, Append, Error, IfClaimed, Losses, NotOwner, Remove, StartRole, check_journals, journal_gaps,
 };
 
 const NAMES: [&str; 2] = ["orders", "clicks"];
@@ -42,20 +43,6 @@ pub(super) enum Survivor {
     Restarted,
     /// The owner's machine is lost.
     Empty,
-}
-
-/// Which timelines of a log lose their start.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Lost {
-    All,
-    Later,
-}
-
-/// How a damaged log meets an intact copy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Mishap {
-    StoreIsRestored,
-    DirectoryReturns,
 }
 
 pub(super) struct Operator {
@@ -165,55 +152,6 @@ impl Operator {
         self.append(1, 0);
         self.restore_store(Some(true));
         assert_eq!(self.rows[1].values().copied().collect::<Vec<_>>(), [2, 3, 4, 5]);
-    }
-
-    /// Damages the journal's copy of the first records of a timeline, whose later records are intact and unsealed.
-    pub(super) fn lose_timeline(mut self, lost: Lost, mishap: Mishap) {
-        (0..4).for_each(|_| self.append(0, if lost == Lost::Later { LARGE_BYTES } else { 0 }));
-        self.seal();
-        self.checkpoint();
-        // Only a directory that acknowledges from its disk keeps its log when it returns.
-        self.stop_owner(true);
-        let disk = self.new_disk();
-        self.start(Command { ack: Some(Ack::Disk), ..Command::new(client_of(&self.bucket), &disk) });
-        self.append(0, 0);
-        self.checkpoint();
-        run_after(&self.world, &self.owner, Duration::from_secs(3));
-        let part = self.newest_part();
-        (0..2).for_each(|_| self.append(0, 0));
-        run_after(&self.world, &self.owner, Duration::from_secs(3));
-        let intact = [self.uids - 1, self.uids];
-        self.backup = Some(self.objects());
-
-        self.harm(&part, Harm::Damage, Survivor::Empty);
-        if mishap == Mishap::StoreIsRestored {
-            self.restore_store(Some(true));
-        } else {
-            self.start_old_directory(&disk);
-            self.check();
-        }
-        assert!(intact.iter().all(|uid| self.rows[0].contains_key(uid)));
-    }
-
-    /// Restores a copy from before the sealing of a record that the log has lost since.
-    pub(super) fn restore_store_without_only_row(mut self) {
-        (0..4).for_each(|_| self.append(0, LARGE_BYTES));
-        self.seal();
-        self.checkpoint();
-        self.hand_over();
-        self.backup = Some(self.objects());
-        self.append(0, 0);
-        let lost = self.uids;
-        self.seal();
-        self.checkpoint();
-
-        assert_eq!(self.harm(&self.newest_part(), Harm::Damage, Survivor::Empty), 0);
-        self.restore_store(Some(true));
-        assert!(!self.rows[0].contains_key(&lost));
-    }
-
-    fn newest_part(&self) -> String {
-        self.objects().into_keys().rfind(|name| name.starts_with("_logs/")).unwrap()
     }
 
     pub(super) fn objects(&self) -> Objects {

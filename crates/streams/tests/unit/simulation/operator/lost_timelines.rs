@@ -1,0 +1,199 @@
+//! A log whose journal has lost the start of a timeline meets an intact copy. Both must agree on which records are the same,
+//! and two histories with equal ids and times must not.
+
+use std::time::Duration;
+
+use host::sim::SimDisk;
+
+use super::{Harm, LARGE_BYTES, Operator, Survivor, append, rows};
+use crate::simulation::server::{Command, client_of, run_after};
+use crate::{Ack, Erase, IfClaimed};
+
+/// Which timelines of a log lose their start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Lost {
+    All,
+    Later,
+}
+
+/// The directory that had a damaged timeline intact, and the uids of its records after the damage.
+struct Intact {
+    disk: SimDisk,
+    uids: [u64; 2],
+}
+
+impl Operator {
+    fn with_sealed_rows(lost: Lost) -> Operator {
+        let mut operator = Operator::new(1);
+        // A checkpoint merges the small extents of a data file into one object.
+        let (count, padding) = if lost == Lost::All { (1, 0) } else { (4, LARGE_BYTES) };
+        (0..count).for_each(|_| operator.append(0, padding));
+        operator.seal();
+        operator.checkpoint();
+        operator
+    }
+
+    fn replicate(&self) {
+        run_after(&self.world, &self.owner, Duration::from_secs(3));
+    }
+
+    /// Only a directory that acknowledges from its disk keeps its log when it returns.
+    fn fail_over(&mut self, disk: &SimDisk) {
+        self.stop_owner(false);
+        let command = Command::new(client_of(&self.bucket), disk);
+        let command = Command { ack: Some(Ack::Disk), if_claimed: IfClaimed::TakeOver, ..command };
+        self.owner = command.start(&self.world).unwrap();
+    }
+
+    /// Damages the journal's copy of the first record of a timeline, whose later records are unsealed.
+    fn lose_timeline(&mut self, lost: Lost) -> Intact {
+        let disk = self.new_disk();
+        self.fail_over(&disk);
+        self.append(0, if lost == Lost::All { LARGE_BYTES / 10 } else { 0 });
+        self.checkpoint();
+        self.replicate();
+        let part = self.newest_part();
+        (0..2).for_each(|_| self.append(0, 0));
+        self.replicate();
+        let uids = [self.uids - 1, self.uids];
+        self.backup = Some(self.objects());
+
+        let id = self.rows[0][&uids[0]];
+        self.harm(&part, Harm::Damage, Survivor::Empty);
+        assert_eq!(
+            self.rows[0][&uids[0]] != id,
+            lost == Lost::All,
+            "new ids show that all timelines are lost"
+        );
+        Intact { disk, uids }
+    }
+
+    fn newest_part(&self) -> String {
+        self.objects().into_keys().rfind(|name| name.starts_with("_logs/")).unwrap()
+    }
+
+    fn erase(&mut self, uid: u64) {
+        let id = self.rows[0].remove(&uid).unwrap();
+        self.world.change(&self.owner.machine, "orders", Erase(vec![id], None)).unwrap();
+        (0..4).for_each(|_| self.seal());
+    }
+
+    fn has(&self, uid: u64) -> bool {
+        rows(&self.world, &self.owner, 0).contains_key(&uid)
+    }
+}
+
+#[test]
+fn a_directory_that_has_lost_a_timeline_doubles_no_record_of_a_restored_journal() {
+    for lost in [Lost::All, Lost::Later] {
+        let mut operator = Operator::with_sealed_rows(lost);
+        let intact = operator.lose_timeline(lost);
+        operator.restore_store(Some(true));
+        assert!(intact.uids.iter().all(|uid| operator.has(*uid)), "{lost:?}");
+    }
+}
+
+#[test]
+fn a_stream_that_has_lost_a_timeline_neither_doubles_nor_revives_a_record_of_an_intact_directory() {
+    for lost in [Lost::All, Lost::Later] {
+        for is_erased in [[false, false], [true, false], [false, true], [true, true]] {
+            println!("{lost:?}, erased: {is_erased:?}");
+            let mut operator = Operator::with_sealed_rows(lost);
+            let intact = operator.lose_timeline(lost);
+            for (uid, _) in intact.uids.into_iter().zip(is_erased).filter(|(_, is_erased)| *is_erased) {
+                operator.erase(uid);
+            }
+
+            operator.start_old_directory(&intact.disk);
+            operator.check();
+            assert_eq!(intact.uids.map(|uid| !operator.has(uid)), is_erased);
+        }
+    }
+}
+
+#[test]
+fn the_records_of_a_lost_timeline_do_not_count_as_copies_of_the_recovery_before_it() {
+    let mut operator = Operator::with_sealed_rows(Lost::Later);
+    let [first, second] = [(); 2].map(|()| operator.new_disk());
+    for (disk, uid) in [(&first, 100), (&second, 101)] {
+        operator.fail_over(disk);
+        operator.replicate();
+        append(&operator.world, &operator.owner, 0, uid, 0);
+    }
+    operator.replicate();
+    operator.fail_over(&first);
+    operator.seal();
+    operator.checkpoint();
+    operator.replicate();
+    operator.check();
+
+    let intact = operator.lose_timeline(Lost::Later);
+    operator.start_old_directory(&intact.disk);
+    operator.check();
+    assert!(intact.uids.into_iter().chain([100, 101]).all(|uid| operator.has(uid)));
+}
+
+#[test]
+fn the_records_of_a_lost_timeline_do_not_pass_for_the_unreplicated_ones_of_the_owner_before() {
+    let mut operator = Operator::with_sealed_rows(Lost::Later);
+    let first = operator.new_disk();
+    operator.fail_over(&first);
+    (0..4).for_each(|_| operator.append(0, LARGE_BYTES));
+    let erased = operator.uids;
+    operator.seal();
+    operator.checkpoint();
+    operator.replicate();
+    let unreplicated = [100, 101, 102];
+    for uid in unreplicated {
+        append(&operator.world, &operator.owner, 0, uid, 0);
+    }
+
+    let intact = operator.lose_timeline(Lost::Later);
+    operator.erase(erased);
+    operator.erase(intact.uids[0]);
+    for disk in [first.fork(), first] {
+        operator.start_old_directory(&disk);
+        operator.check();
+        assert!(unreplicated.iter().all(|uid| operator.has(*uid)) && !operator.has(erased));
+    }
+}
+
+#[test]
+fn records_with_equal_ids_times_and_values_are_both_kept_after_a_clock_was_set_back() {
+    let mut operator = Operator::new(1);
+    let [first, second] = [(); 2].map(|()| operator.new_disk());
+    operator.fail_over(&first);
+    operator.append(0, 0);
+    // The sealer's commit is the last common batch, and has a later time than the last common record.
+    operator.seal();
+    operator.replicate();
+    let wall = operator.world.time.clock().wall();
+    operator.world.time.set_wall(wall - Duration::from_secs(30));
+
+    let append_twice =
+        |operator: &Operator| (0..2).for_each(|_| _ = append(&operator.world, &operator.owner, 0, 100, 0));
+    append_twice(&operator);
+    operator.fail_over(&second);
+    append_twice(&operator);
+    operator.replicate();
+    operator.fail_over(&first);
+
+    let log = operator.owner.machine.streams.find("orders").unwrap().reader().unwrap();
+    let times: Vec<_> = log.scan(..).skip(1).map(|record| record.unwrap().appended_at).collect();
+    assert_eq!(times, [times[0]; 4]);
+}
+
+#[test]
+fn a_directory_names_the_records_that_its_log_has_lost_and_a_restored_table_lacks() {
+    let mut operator = Operator::with_sealed_rows(Lost::Later);
+    operator.hand_over();
+    operator.backup = Some(operator.objects());
+    operator.append(0, 0);
+    let lost = operator.uids;
+    operator.seal();
+    operator.checkpoint();
+
+    assert_eq!(operator.harm(&operator.newest_part(), Harm::Damage, Survivor::Empty), 0);
+    operator.restore_store(Some(true));
+    assert!(!operator.has(lost));
+}
