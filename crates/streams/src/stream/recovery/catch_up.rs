@@ -37,6 +37,10 @@ struct Refill<'a> {
     erased: IdSet,
     /// The stamps of the erased records that were not in partition 0.
     stamps: BTreeMap<u64, Stamp>,
+    /// Those whose partition the table has forgotten, because their chunk was sealed again without them.
+    without_partition: BTreeSet<u64>,
+    /// How many records so far were not in partition 0.
+    other_records: u64,
     /// The next append, whose records have the same time.
     pending: Vec<Record>,
     pending_bytes: usize,
@@ -77,6 +81,8 @@ impl NamedStream {
             base_end: None,
             erased: self.state.deletions().erased,
             stamps: BTreeMap::new(),
+            without_partition: BTreeSet::new(),
+            other_records: 0,
             pending: Vec::new(),
             pending_bytes: 0,
             available_min: self.state.node.disk_space.available() / 4 * 3,
@@ -221,7 +227,10 @@ impl Refill<'_> {
         }
         for id in (next..end).filter_map(TransId::new) {
             let mut record = Record { id, type_no: TypeNo(0), appended_at, bytes: Vec::new() };
-            if let Some(stamp) = self.stamps.remove(&id.get()) {
+            // Without a partition, it repeats the last offset of partition 0, and so takes none. No client sees it.
+            let repeated = Some(Stamp { partition: 0, count: self.other_records + 1 })
+                .filter(|stamp| self.without_partition.contains(&id.get()) && stamp.count < id.get());
+            if let Some(stamp) = self.stamps.remove(&id.get()).or(repeated) {
                 let mut envelope = Envelope::default();
                 envelope.stamp = Some(stamp);
                 envelope.write(&mut record.bytes);
@@ -240,6 +249,7 @@ impl Refill<'_> {
             Some(entry) => entry,
             None => self.stream.end_offsets_behind_table(self.log.reader())?,
         };
+        self.other_records = start.other_records();
         let end = self.stream.table_end()?;
         let rows = self.rows(ids.clone());
 
@@ -252,6 +262,8 @@ impl Refill<'_> {
             // Erasures do not explain this start of a partition: its earlier records have expired or were trimmed.
             if *next == 0 && (taken.len() as u64) < offset {
                 taken.clear();
+            } else if partition == 0 {
+                self.without_partition.extend(free.range(*from..id).skip(taken.len()));
             }
             for (count, id) in (offset - taken.len() as u64..).zip(taken) {
                 free.remove(&id);
@@ -284,6 +296,9 @@ impl Refill<'_> {
         let is_other_time = self.pending.last().is_some_and(|last| last.appended_at != record.appended_at);
         if is_other_time || self.pending_bytes >= APPEND_BYTES {
             self.flush()?;
+        }
+        if let Some(Stamp { partition, count }) = Stamp::of(record.type_no, &record.bytes) {
+            self.other_records = if partition == 0 { count } else { self.other_records + 1 };
         }
         self.pending_bytes += record.bytes.len() + size_of::<Record>();
         self.pending.push(record);

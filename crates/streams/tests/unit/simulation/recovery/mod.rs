@@ -78,6 +78,11 @@ fn a_request_is_not_recovered_after_its_retry_that_lacks_an_erased_record() {
 }
 
 #[test]
+fn an_erased_record_of_a_forgotten_partition_takes_no_offset_in_a_refilled_log() {
+    simulate_seed(88_300_041, None);
+}
+
+#[test]
 fn a_snapshot_from_before_the_first_entry_of_an_owner_does_not_pass_for_current() {
     run::Run::new(1, Setup::of(4, Some(Ack::Disk))).restore_snapshot_from_before_first_entry();
 }
