@@ -29,6 +29,9 @@ const UNTRACKED_BYTES_PER_THREAD: usize = 16 << 20;
 /// An engine with less memory has none to spare for reading ahead.
 const READ_AHEAD_FROM_BYTES: usize = 128 << 20;
 
+/// With less memory, the batches that a merge of wide rows reads ahead from 16 files can exceed the limit, depending on timing.
+const WIDE_MERGES_FROM_BYTES: usize = 1 << 30;
+
 /// The cache of pages shrinks by this many times what operators hold, because they may double before they report it.
 const PAGE_BYTES_PER_OPERATOR_BYTE: usize = 2;
 
@@ -67,7 +70,7 @@ impl MemoryBudget {
             MemoryMode::Spill => (memory.saturating_sub(untracked) / 5 * 2, (memory >> 16).clamp(1024, 8192)),
             MemoryMode::LowMemory => (memory.saturating_sub(untracked) / 4, (memory >> 19).clamp(256, 1024)),
         };
-        let merge_fan_in = if threads > 2 { 8 } else { 16 };
+        let merge_fan_in = if threads > 2 || (is_low && memory < WIDE_MERGES_FROM_BYTES) { 8 } else { 16 };
         MemoryBudget {
             mode,
             threads,
