@@ -102,9 +102,7 @@ impl Model {
                 (table.contains_key(rival) || self.erasable.contains(rival))
                     && (!own.contains_key(rival) || self.resent.contains(rival))
             });
-            // A request counts once. If a recovery has left its first append out, its retry does not replace newer values.
-            let was_stale = self.stale.contains(&uid) && self.resent.contains(&uid);
-            assert!(is_stale || was_stale, "uid {uid} has not returned with its directory");
+            assert!(is_stale, "uid {uid} has not returned with its directory");
             self.stale.insert(uid);
             return;
         };
