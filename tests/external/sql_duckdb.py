@@ -26,6 +26,7 @@ EXPONENT_LITERAL = re.compile(r"\(?(-?[\d.]+e\d+)\)?")
 # The last two parts of these templates are their operands.
 ARITHMETIC = {"(<double> + <number>)", "(<number> - <double>)", "(<double> * <number>)"}
 MERGING = re.compile(r"(coalesce|nullif|greatest|least|if)\(|CASE .* ELSE ")
+FIRST_COLUMN_KEY = re.compile(r"SELECT <(?P<kind>group|T)(#1)?>(?P<middle>.*) GROUP BY (1|k|<group#1>) (?P<end>.*)")
 # A call that interpolates, with its fraction and what follows it.
 PERCENTILE = re.compile(r"(?:median|quantile_cont)\(<number#1>(?:, ([\d.]+))?\)( FILTER \(WHERE <bool#2>\)| OVER \(<frame#2>\))?")
 
@@ -64,6 +65,27 @@ def with_whole_fractions(phrase: Phrase) -> Phrase:
         return phrase
     parts = (Phrase("decimal", "CAST(<decimal> AS DECIMAL(38, 15))", (part,)) if part in decimals else part for part in phrase.parts)
     return dataclasses.replace(phrase, parts=tuple(parts))
+
+
+def with_left_types(phrase: Phrase) -> Phrase:
+    """Spells `INTERSECT` or `EXCEPT` with doubles as a join, which keeps the type of its left side."""
+    if phrase.template != "SELECT <number> FROM t <set_operator> SELECT <number> FROM u":
+        return phrase
+    left, operator, right = phrase.parts
+    join = {"INTERSECT": "SEMI", "EXCEPT": "ANTI"}.get(operator.template)
+    if not join or operand(left).kind == "double" or operand(right).kind != "double":
+        return phrase
+    template = f"SELECT DISTINCT a FROM (SELECT <number> AS a FROM t) {join} JOIN (SELECT <number> AS b FROM u) ON a IS NOT DISTINCT FROM b"
+    return dataclasses.replace(phrase, template=template, parts=(left, right))
+
+
+def with_plain_interval_keys(phrase: Phrase) -> Phrase:
+    """Selects one of a group's values in the place of its key, if that is an interval with a subquery."""
+    found = FIRST_COLUMN_KEY.fullmatch(phrase.template)
+    if not found or not any(part.kind == "interval" and part.template.startswith("(SELECT") for part in phrase.parts[0].walk()):
+        return phrase
+    key = f"<{found['kind']}#1>"
+    return dataclasses.replace(phrase, template=f"SELECT any_value({key}){found['middle']} GROUP BY {key} {found['end']}")
 
 
 def with_own_percentiles(phrase: Phrase) -> Phrase:
@@ -108,6 +130,11 @@ DIFFERENCES = [
             "trunc(<decimal>)": "(trunc($1) + ($1 - $1))",
         },
         with_whole_fractions,
+    ),
+    Difference(
+        "`INTERSECT` and `EXCEPT`",
+        "SELECT unnest([9007199254740992, 9007199254740993]) EXCEPT SELECT 1::DOUBLE",
+        adapt=with_left_types,
     ),
     Difference("shifts", "SELECT 8::BIGINT >> 65"),
     Difference(
@@ -190,6 +217,7 @@ DIFFERENCES = [
             for name, operator in (("greatest", ">"), ("least", "<"))
         },
     ),
+    Difference("an interval as a group key", "SELECT (SELECT INTERVAL 40 DAY), count(*) FROM t GROUP BY 1", adapt=with_plain_interval_keys),
     Difference("percentiles", "SELECT median(n::DECIMAL(38, 2)) FROM (VALUES (-1.5), (-0.01)) t(n)", adapt=with_own_percentiles),
     Difference("`avg` of timestamp differences", "SELECT avg(to_timestamp(n) - to_timestamp(0)) FROM (VALUES (0), (1), (1)) t(n)"),
     Difference("JSON", "SELECT 'no JSON' -> 'a'"),
