@@ -37,9 +37,10 @@ pub(super) enum Retry {
     At(u64),
     /// The keys of the time after the divergence are trimmed.
     Unknown,
-    /// The same, and records of that time were erased. Or the stream has a recovered retry without its erased records,
-    /// and nothing says which those are.
+    /// The same, and records of that time were erased.
     MaybeErased,
+    /// The stream has this recovered retry, without the records that were erased or superseded.
+    Shortened(KeyedAppend),
 }
 
 impl Conflicts {
@@ -87,7 +88,7 @@ impl Conflicts {
             });
             match (retry, forgotten) {
                 (Some(retry), _) if retry.count == append.count => Retry::At(retry.first.get()),
-                (Some(_), _) => Retry::MaybeErased,
+                (Some(retry), _) => Retry::Shortened(**retry),
                 (None, None) => Retry::No,
                 (None, Some((oldest, _))) if erased.count_in(since.get()..oldest.get()) > 0 => {
                     Retry::MaybeErased
@@ -108,6 +109,17 @@ impl Conflicts {
         let index = id.get() - append.first.get();
         let retry = if let Retry::At(first) = retry { Retry::At(first + index) } else { retry };
         (index < u64::from(append.count)).then_some((append, retry))
+    }
+
+    /// Returns the stream's ids for the retry of a diverged record's request, if their positions may differ. `is_copy` says
+    /// that a recovery has appended the record, so that its own request may lack others too.
+    pub(super) fn inexact_retry_of(&self, id: TransId, is_copy: bool) -> Option<Range<u64>> {
+        let (first, count) = match self.retry_of(id)? {
+            (_, Retry::Shortened(retry)) => (retry.first.get(), retry.count),
+            (own, Retry::At(found)) if is_copy => (found - (id.get() - own.first.get()), own.count),
+            _ => return None,
+        };
+        Some(first..first + u64::from(count))
     }
 
     pub(super) fn add_write(&mut self, record: &Record, is_recovered: bool) {

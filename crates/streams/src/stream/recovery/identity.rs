@@ -22,6 +22,8 @@ pub(super) struct Identities {
     /// The last record of each timeline in the stream's log or table.
     timelines: BTreeMap<u64, u64>,
     recovered: Vec<RecoveredRun>,
+    /// The timeline whose end a comparison of records has shown.
+    ended: Option<u64>,
     /// By timeline, the originals that may be erased under another one.
     doubtful: BTreeMap<u64, IdSet>,
 }
@@ -38,12 +40,9 @@ struct Missing {
 enum Match {
     /// The record `last` is the same one. So are the others of its writer up to the record `before`, which differs, even if
     /// they are erased or corrupt.
-    Same {
-        last: u64,
-        before: u64,
-    },
-    Different,
-    Unknown,
+    Same { last: u64, before: u64 },
+    /// The records up to `before`, which differs, could not be compared.
+    Unknown { before: u64 },
 }
 
 impl Identities {
@@ -52,12 +51,13 @@ impl Identities {
         for (timeline, last) in timelines_of(log) {
             timelines.insert(timeline, last.max(timelines.get(&timeline).copied().unwrap_or(0)));
         }
-        Identities { timelines, recovered, doubtful: BTreeMap::new() }
+        Identities { timelines, recovered, ended: None, doubtful: BTreeMap::new() }
     }
 
     /// Takes the stream's records from `place` on for those of another timeline.
     pub(super) fn end_timeline_before(&mut self, place: Place) {
         self.timelines.insert(place.timeline(), place.id.get() - 1);
+        self.ended = Some(place.timeline());
     }
 
     /// Returns the stream's last id on a timeline, or 0.
@@ -110,17 +110,19 @@ impl Identities {
             let ids = missing.ids();
             let mut doubtful = IdSet::default();
 
-            let stored = records(log, table, ids.clone());
+            // One of the logs may have lost the first record of a timeline.
+            let may_be_common =
+                missing.follows_loss || (!erased.contains(ids.start) && self.ended != Some(timeline));
+            let stored = intact_records(log, table, ids.clone());
             match missing.compare(stored, |id| (!self.is_copy(id)).then_some(id))? {
                 Match::Same { last, before } => {
                     let end = self.timelines.values().copied().filter(|end| *end >= last).min();
                     in_place.insert(timeline, end.unwrap_or(last).min(before - 1));
                 }
-                // One of the logs may have lost the first record of a timeline.
-                Match::Unknown if missing.follows_loss || !erased.contains(ids.start) => {
-                    doubtful = erased.within(ids.clone());
+                Match::Unknown { before } if may_be_common => {
+                    doubtful = erased.within(ids.start..ids.end.min(before));
                 }
-                Match::Unknown | Match::Different => {}
+                Match::Unknown { .. } => {}
             }
 
             let overlaps = |run: &&RecoveredRun| {
@@ -128,7 +130,7 @@ impl Identities {
             };
             for run in self.recovered.iter().filter(overlaps) {
                 let original = |id| Some(run.original_of(Place::new(TransId::new(id)?, run.onto))?.id.get());
-                match missing.compare(records(log, table, self.copies_of(run)), original)? {
+                match missing.compare(intact_records(log, table, self.copies_of(run)), original)? {
                     Match::Same { before, .. } => {
                         aliases.push(RecoveredRun {
                             timeline,
@@ -136,11 +138,12 @@ impl Identities {
                             ..run.clone()
                         });
                     }
-                    Match::Unknown if run.timeline == 0 => {
-                        doubtful = doubtful
-                            .union(&erased.within(self.copies_of(run)).iter().filter_map(original).collect());
+                    Match::Unknown { before } if run.timeline == 0 => {
+                        let erased_copies = erased.within(self.copies_of(run));
+                        let originals = erased_copies.iter().filter_map(original).filter(|id| *id < before);
+                        doubtful = doubtful.union(&originals.collect());
                     }
-                    Match::Unknown | Match::Different => {}
+                    Match::Unknown { .. } => {}
                 }
             }
             self.doubtful.insert(timeline, doubtful);
@@ -205,19 +208,20 @@ impl Missing {
         original: impl Fn(u64) -> Option<u64>,
     ) -> Result<Match, Error> {
         let mut same = None;
+        let mut before = u64::MAX;
         for record in stored {
             let record = record?;
             let id = original(record.id.get());
             match id.map_or(Some(false), |id| self.is_same(id, &record)) {
                 Some(true) => same = id,
                 Some(false) => {
-                    let before = id.unwrap_or(record.id.get());
-                    return Ok(same.map_or(Match::Different, |last| Match::Same { last, before }));
+                    before = id.unwrap_or(record.id.get());
+                    break;
                 }
                 None => {}
             }
         }
-        Ok(same.map_or(Match::Unknown, |last| Match::Same { last, before: u64::MAX }))
+        Ok(same.map_or(Match::Unknown { before }, |last| Match::Same { last, before }))
     }
 
     /// Returns whether `record` is the one that was first appended as `id`, or `None` if its time proves nothing.
@@ -234,28 +238,59 @@ impl Missing {
     }
 }
 
-/// Returns the first record of `old` that the stream lacks, if that is before `shared`, where their timelines part. A log
-/// that has lost the start of a timeline counts that writer's records to its predecessor, who may have had others.
+/// Where a diverged log differs from the stream although their timelines agree.
+#[derive(Default)]
+pub(super) struct HiddenDivergence {
+    /// The first record that the stream lacks.
+    pub(super) first: Option<TransId>,
+    /// The records that cannot be compared, because the stream has erased or lost those with their ids. They count as
+    /// common, so that none is revived.
+    uncertain: Range<u64>,
+}
+
+impl HiddenDivergence {
+    /// Returns why the diverged log has to be kept. Its directory has erased the records `erased`.
+    pub(super) fn doubt(&self, erased: &IdSet) -> Option<Error> {
+        let Range { start, end } = self.uncertain;
+        let reason = || {
+            format!(
+                "the stream has erased or lost the ids {start} to {}, which may be other records here",
+                end - 1
+            )
+        };
+        (erased.first_absent(start) < end).then(|| Error::data_dir(reason()))
+    }
+}
+
+/// Compares the records before `shared`, where the timelines of `old` and the stream part. A log that has lost the start of
+/// a timeline counts that writer's records to its predecessor, who may have had others.
 pub(super) fn hidden_divergence(
     old: &Reader,
     shared: TransId,
     log: &Reader,
     table: &TableHistory,
     erased: &IdSet,
-) -> Result<Option<TransId>, Error> {
+) -> Result<HiddenDivergence, Error> {
     let is_same = |record: &Record| {
         let time = if old.is_absent(record.id) { None } else { append_time(old, record.id) };
         Some(time? == record.appended_at?)
     };
-    let Some(last) = shared.previous().filter(|last| *last >= old.first_id()) else { return Ok(None) };
-    let stored = records(log, table, last.get()..shared.get()).next().transpose()?;
+    let last = (old.first_id().get()..shared.get()).rfind(|id| !erased.contains(*id));
+    let Some(last) = last.and_then(TransId::new) else { return Ok(HiddenDivergence::default()) };
+    let stored = intact_records(log, table, last.get()..last.next().get()).next().transpose()?;
+    if stored.is_none()
+        && matches!(log.read(last), Err(rtrans::Error::Corrupt(_)))
+        && append_time(old, last).is_some()
+    {
+        return Ok(HiddenDivergence { first: None, uncertain: last.get()..shared.get() });
+    }
     if stored.as_ref().and_then(is_same) != Some(false) {
-        return Ok(None);
+        return Ok(HiddenDivergence::default());
     }
 
     let start = old.timelines().into_iter().rfind(|start| start.id <= last).map(|start| start.id);
     let mut first = start.unwrap_or(TransId::FIRST).max(old.first_id());
-    for record in records(log, table, first.get()..shared.get()) {
+    for record in intact_records(log, table, first.get()..shared.get()) {
         let record = record?;
         match is_same(&record) {
             Some(true) => first = record.id.next(),
@@ -263,11 +298,12 @@ pub(super) fn hidden_divergence(
             None => {}
         }
     }
-    Ok(TransId::new(erased.first_absent(first.get())))
+    let end = erased.first_absent(first.get());
+    Ok(HiddenDivergence { first: TransId::new(end), uncertain: first.get()..end })
 }
 
 /// Reads the intact records among `ids`. Sealed ones come from the table, because the log may have skipped or lost them.
-fn records<'a>(
+pub(super) fn intact_records<'a>(
     log: &Reader,
     table: &'a TableHistory,
     ids: Range<u64>,

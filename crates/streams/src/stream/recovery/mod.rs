@@ -19,4 +19,5 @@ pub(crate) mod loss;
 mod lost_timeline;
 mod planned;
 mod remainder;
+mod shortened;
 mod sources;

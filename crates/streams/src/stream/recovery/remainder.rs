@@ -23,6 +23,7 @@ use crate::stream::recovery::identity::{Identities, hidden_divergence};
 use crate::stream::recovery::legacy;
 use crate::stream::recovery::loss::corrupt_ranges;
 use crate::stream::recovery::planned::{PlannedRun, extend_plan, key_of_copy};
+use crate::stream::recovery::shortened::ShortenedRequests;
 use crate::stream::recovery::sources::DivergedSources;
 use crate::stream::{NamedStream, rows};
 
@@ -41,13 +42,14 @@ struct Remainder<'a> {
     erased: IdSet,
     /// The ids that the stream has for such records.
     to_erase: IdSet,
+    shortened: ShortenedRequests,
     /// The keys that the stream lacks for records which another copy of the old log has recovered.
     missing_keys: Vec<KeyedAppend>,
     /// How many records of a compacted topic are left out, because their keys were written since.
     stale: u64,
     /// How many records may have been retried.
     uncertain: u64,
-    /// How many are left out because the stream may have erased them.
+    /// How many are left out because the stream may have erased or superseded them.
     withheld: u64,
 }
 
@@ -76,10 +78,11 @@ impl NamedStream {
         let sealer = sealer_position(old)?;
         let shared = first_not_in(old, &timelines_of(log.reader()));
         let hidden = hidden_divergence(old, shared, log.reader(), table, &current.deletions.erased)?;
-        let (prefix, mut incomplete) = match hidden {
+        let (prefix, doubt) = match hidden.first {
             Some(end) => (Prefix { end, unsealed: end, is_source: false }, None),
             None => common_prefix(&diverged, shared, table)?,
         };
+        let mut incomplete = doubt.or(hidden.doubt(&own.erased));
         // Its erased ids become requests, because the table may still have their rows.
         let Deletions { purged_upto, drops, .. } = own.without_ids(prefix.end.get(), u64::MAX - 1);
         merged.deletions = current.deletions.union(&Deletions { purged_upto, drops, ..Deletions::default() });
@@ -89,7 +92,7 @@ impl NamedStream {
 
         let wanted = prefix.unsealed.max(old.first_id());
         let first = first_present(old, wanted);
-        let mut remainder = Remainder::new(self, log, table, &diverged, prefix, hidden)?;
+        let mut remainder = Remainder::new(self, log, table, &diverged, prefix, hidden.first)?;
         remainder.identities.match_by_time(old, first, log.reader(), table, &state.deletions().erased)?;
         let has_lost_sealed = remainder.warn_of_lost_rows(sealer)?;
         if first > wanted {
@@ -180,6 +183,7 @@ impl<'a> Remainder<'a> {
             identities,
             erased,
             to_erase,
+            shortened: ShortenedRequests::default(),
             has_missed_partitions: metadata.setting(PARTITIONS) != diverged.metadata.setting(PARTITIONS),
             missing_keys: Vec::new(),
             stale: 0,
@@ -252,6 +256,9 @@ impl<'a> Remainder<'a> {
                 }
             }
         }
+
+        let copies = self.shortened.find_erased(self.stream, self.log.reader(), self.table)?;
+        self.to_erase = self.to_erase.union(&copies);
         Ok(runs)
     }
 
@@ -304,7 +311,8 @@ impl<'a> Remainder<'a> {
         let original = self.identities.original_of(self.old.place(record.id));
         let is_erased = self.erased.contains(record.id.get());
         let is_stale = conflicts.is_stale(record, self.identities.last_of(original.timeline()) > 0);
-        let is_withheld = retry == Some(Retry::MaybeErased) || self.identities.may_be_erased(original);
+        let is_withheld = matches!(retry, Some(Retry::MaybeErased | Retry::Shortened(_)))
+            || self.identities.may_be_erased(original);
         let is_kept = !is_erased && !is_stale && !is_withheld;
         let (run, append) =
             extend_plan(runs, record, original, keyed.filter(|_| resent.is_none() && !is_withheld));
@@ -312,9 +320,14 @@ impl<'a> Remainder<'a> {
         let is_taken = resent.is_none() && sources.take(record.id, indexes, &mut append.sources);
         let resent = resent.or_else(|| sources.resent_as(record.id));
         let is_new = is_taken && resent.is_none();
+
+        let inexact = conflicts.inexact_retry_of(record.id, original != self.old.place(record.id));
+        if let Some(ids) = inexact.clone() {
+            self.shortened.add(ids, record.to_record(), is_erased);
+        }
         if is_erased {
             run.erased.insert(original.id.get());
-            if let Some(id) = resent {
+            if let Some(id) = resent.filter(|_| inexact.is_none()) {
                 self.to_erase.insert(id);
             }
         } else if is_new && is_kept {
@@ -372,7 +385,9 @@ impl<'a> Remainder<'a> {
         let (count, reason) = match (self.withheld, self.stale) {
             (0, 0) => return None,
             (0, stale) => (stale, "would have replaced newer values of a compacted topic"),
-            (withheld, _) => (withheld, "may have been stored on another server too, and erased there"),
+            (withheld, _) => {
+                (withheld, "may have been stored on another server too, and erased or superseded there")
+            }
         };
         Some(Error::data_dir(format!("the recovery left out {} that {reason}", counted(count, "record"))))
     }

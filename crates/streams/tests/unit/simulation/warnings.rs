@@ -21,6 +21,10 @@ pub(super) struct Warning {
 }
 
 impl Warning {
+    pub(super) fn says(&self, words: &str) -> bool {
+        self.message.contains(words)
+    }
+
     /// Returns the records of a stream that the warning names as `records 3 to 5`.
     pub(super) fn records_of(&self, stream: &str) -> Option<RangeInclusive<u64>> {
         let (_, ids) = self.message.split_once("records ").filter(|_| self.subject.starts_with(stream))?;

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use host::sim::SimDisk;
 
-use super::{Harm, LARGE_BYTES, Operator, Survivor, append, rows};
-use crate::simulation::server::{Command, client_of, run_after};
-use crate::{Ack, Erase, IfClaimed};
+use super::{Harm, LARGE_BYTES, Operator, Survivor, append};
+use crate::Erase;
+use crate::simulation::warnings;
 
 /// Which timelines of a log lose their start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,20 +33,13 @@ impl Operator {
         operator
     }
 
-    fn replicate(&self) {
-        run_after(&self.world, &self.owner, Duration::from_secs(3));
-    }
-
-    /// Only a directory that acknowledges from its disk keeps its log when it returns.
-    fn fail_over(&mut self, disk: &SimDisk) {
-        self.stop_owner(false);
-        let command = Command::new(client_of(&self.bucket), disk);
-        let command = Command { ack: Some(Ack::Disk), if_claimed: IfClaimed::TakeOver, ..command };
-        self.owner = command.start(&self.world).unwrap();
-    }
-
     /// Damages the journal's copy of the first record of a timeline, whose later records are unsealed.
     fn lose_timeline(&mut self, lost: Lost) -> Intact {
+        self.lose_timeline_after(lost, |_| {})
+    }
+
+    /// The same, after a last step of that timeline's owner, which is not replicated.
+    fn lose_timeline_after(&mut self, lost: Lost, last_step: impl FnOnce(&Operator)) -> Intact {
         let disk = self.new_disk();
         self.fail_over(&disk);
         self.append(0, if lost == Lost::All { LARGE_BYTES / 10 } else { 0 });
@@ -57,6 +50,7 @@ impl Operator {
         self.replicate();
         let uids = [self.uids - 1, self.uids];
         self.backup = Some(self.objects());
+        last_step(self);
 
         let id = self.rows[0][&uids[0]];
         self.harm(&part, Harm::Damage, Survivor::Empty);
@@ -76,10 +70,6 @@ impl Operator {
         let id = self.rows[0].remove(&uid).unwrap();
         self.world.change(&self.owner.machine, "orders", Erase(vec![id], None)).unwrap();
         (0..4).for_each(|_| self.seal());
-    }
-
-    fn has(&self, uid: u64) -> bool {
-        rows(&self.world, &self.owner, 0).contains_key(&uid)
     }
 }
 
@@ -135,27 +125,69 @@ fn the_records_of_a_lost_timeline_do_not_count_as_copies_of_the_recovery_before_
 
 #[test]
 fn the_records_of_a_lost_timeline_do_not_pass_for_the_unreplicated_ones_of_the_owner_before() {
+    for (erased_index, is_common_erased) in [(0, false), (1, false), (0, true)] {
+        println!("record {erased_index} after the damage is erased, the last common one: {is_common_erased}");
+        let mut operator = Operator::with_sealed_rows(Lost::Later);
+        let first = operator.new_disk();
+        operator.fail_over(&first);
+        (0..4).for_each(|_| operator.append(0, LARGE_BYTES));
+        let common = operator.uids;
+        operator.seal();
+        operator.checkpoint();
+        operator.replicate();
+        let unreplicated = [100, 101, 102];
+        for uid in unreplicated {
+            append(&operator.world, &operator.owner, 0, uid, 0);
+        }
+
+        let intact = operator.lose_timeline(Lost::Later);
+        if is_common_erased {
+            operator.erase(common);
+        }
+        operator.erase(intact.uids[erased_index]);
+        for disk in [first.fork(), first] {
+            warnings::take();
+            operator.start_old_directory(&disk);
+            // Nothing shows whether the erased record was common, so the log is set aside.
+            let has_warned = warnings::take().iter().any(|warning| warning.says("may be other records"));
+            operator.check();
+            assert!(unreplicated.iter().all(|uid| operator.has(*uid)));
+            assert_eq!((operator.has(common), has_warned), (!is_common_erased, is_common_erased));
+        }
+    }
+}
+
+#[test]
+fn a_directory_keeps_its_log_if_the_stream_has_lost_the_id_of_its_unreplicated_record() {
     let mut operator = Operator::with_sealed_rows(Lost::Later);
     let first = operator.new_disk();
     operator.fail_over(&first);
     (0..4).for_each(|_| operator.append(0, LARGE_BYTES));
-    let erased = operator.uids;
     operator.seal();
     operator.checkpoint();
     operator.replicate();
-    let unreplicated = [100, 101, 102];
-    for uid in unreplicated {
-        append(&operator.world, &operator.owner, 0, uid, 0);
-    }
+    let id = append(&operator.world, &operator.owner, 0, 100, 0);
 
-    let intact = operator.lose_timeline(Lost::Later);
-    operator.erase(erased);
-    operator.erase(intact.uids[0]);
-    for disk in [first.fork(), first] {
-        operator.start_old_directory(&disk);
-        operator.check();
-        assert!(unreplicated.iter().all(|uid| operator.has(*uid)) && !operator.has(erased));
-    }
+    operator.lose_timeline(Lost::Later);
+    operator.start_old_directory(&first);
+    let words = format!("the ids {id} to {id}, which may be other records");
+    assert!(warnings::take().iter().any(|warning| warning.says(&words)));
+    assert_eq!(first.disk().list("set-aside".as_ref()).unwrap().len(), 1);
+}
+
+#[test]
+fn an_erased_record_of_a_lost_timeline_is_not_revived_before_one_that_differs() {
+    let mut operator = Operator::with_sealed_rows(Lost::Later);
+    let intact = operator.lose_timeline_after(Lost::Later, |operator| {
+        _ = append(&operator.world, &operator.owner, 0, 100, 0);
+    });
+    intact.uids.into_iter().for_each(|uid| operator.erase(uid));
+    operator.append(0, 0);
+    operator.replicate();
+
+    operator.start_old_directory(&intact.disk);
+    operator.check();
+    assert!(intact.uids.iter().all(|uid| !operator.has(*uid)) && operator.has(100));
 }
 
 #[test]

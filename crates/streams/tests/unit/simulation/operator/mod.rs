@@ -3,6 +3,7 @@
 //! every acknowledged record must be there once, unless its loss was named first.
 
 mod lost_timelines;
+mod retries;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,7 +19,8 @@ use super::machine::{GRACE, World};
 use super::server::{Command, SimServer, client_of, run_after, store_of};
 use super::warnings;
 use crate::{
-    AcceptLoss, Append, Error, IfClaimed, Losses, NotOwner, Remove, StartRole, check_journals, journal_gaps,
+    AcceptLoss, Ack, Append, Error, IfClaimed, Losses, NotOwner, Remove, StartRole, check_journals,
+    journal_gaps,
 };
 
 const NAMES: [&str; 2] = ["orders", "clicks"];
@@ -169,6 +171,22 @@ impl Operator {
     fn seal(&mut self) {
         println!("seal");
         (0..2).for_each(|_| run_after(&self.world, &self.owner, GRACE));
+    }
+
+    fn replicate(&self) {
+        run_after(&self.world, &self.owner, Duration::from_secs(3));
+    }
+
+    /// Only a directory that acknowledges from its disk keeps its log when it returns.
+    fn fail_over(&mut self, disk: &SimDisk) {
+        self.stop_owner(false);
+        let command = Command::new(client_of(&self.bucket), disk);
+        let command = Command { ack: Some(Ack::Disk), if_claimed: IfClaimed::TakeOver, ..command };
+        self.owner = command.start(&self.world).unwrap();
+    }
+
+    fn has(&self, uid: u64) -> bool {
+        rows(&self.world, &self.owner, 0).contains_key(&uid)
     }
 
     /// The removal of a stream forces a checkpoint.

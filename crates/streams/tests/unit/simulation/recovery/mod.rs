@@ -78,6 +78,11 @@ fn a_request_is_not_recovered_after_its_retry_that_lacks_an_erased_record() {
 }
 
 #[test]
+fn the_retry_of_a_superseded_request_is_left_out_with_a_warning() {
+    simulate_seed(1_748_222_693, Some(Ack::Disk));
+}
+
+#[test]
 fn an_erased_record_of_a_forgotten_partition_takes_no_offset_in_a_refilled_log() {
     simulate_seed(88_300_041, None);
 }

@@ -35,6 +35,8 @@ pub(super) struct Model {
     pub(super) resent: BTreeSet<u64>,
     /// The records that a recovery has left out of a compacted topic.
     pub(super) stale: BTreeSet<u64>,
+    /// Whether the last start has warned that it has left out records which another server has superseded.
+    pub(super) has_withheld: bool,
     /// Whether each row must have its secret, or must lack it. Without an entry, both are right.
     pub(super) secrets: BTreeMap<u64, bool>,
     pub(super) is_secret_dropped: bool,
@@ -102,7 +104,9 @@ impl Model {
                 (table.contains_key(rival) || self.erasable.contains(rival))
                     && (!own.contains_key(rival) || self.resent.contains(rival))
             });
-            assert!(is_stale, "uid {uid} has not returned with its directory");
+            // A request counts once. If a recovery has left its first append out, its retry does not replace newer values.
+            let is_duplicate = self.stale.contains(&uid) && self.resent.contains(&uid) && self.has_withheld;
+            assert!(is_stale || is_duplicate, "uid {uid} has not returned with its directory");
             self.stale.insert(uid);
             return;
         };

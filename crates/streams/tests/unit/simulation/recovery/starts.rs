@@ -11,6 +11,7 @@ use super::run::Run;
 use crate::IfClaimed;
 use crate::simulation::bucket::{Bucket, Fault};
 use crate::simulation::server::{Command, client_of};
+use crate::simulation::warnings;
 
 /// A data directory that no server uses.
 pub(super) struct Shelved {
@@ -65,7 +66,9 @@ impl Run {
     fn take_over(&mut self, disk: &SimDisk, directory: Directory) {
         self.machine.disk.crash();
         self.former_owners.push(self.shelve());
+        warnings::take();
         self.start(disk, IfClaimed::TakeOver);
+        self.model.has_withheld = warnings::take().iter().any(|warning| warning.says("or superseded there"));
         self.model.unreplicated.clear();
         self.model.check_take_over(self.setup, self.view(), directory);
     }
