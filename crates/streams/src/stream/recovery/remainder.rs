@@ -307,7 +307,7 @@ impl<'a> Remainder<'a> {
         sources: &mut DivergedSources,
     ) {
         let (keyed, retry) = conflicts.retry_of(record.id).unzip();
-        let resent = if let Some(Retry::At(id)) = retry { Some(id) } else { None };
+        let retried = if let Some(Retry::At(id)) = retry { Some(id) } else { None };
         let original = self.identities.original_of(self.old.place(record.id));
         let is_erased = self.erased.contains(record.id.get());
         let is_stale = conflicts.is_stale(record, self.identities.last_of(original.timeline()) > 0);
@@ -315,10 +315,10 @@ impl<'a> Remainder<'a> {
             || self.identities.may_be_erased(original);
         let is_kept = !is_erased && !is_stale && !is_withheld;
         let (run, append) =
-            extend_plan(runs, record, original, keyed.filter(|_| resent.is_none() && !is_withheld));
+            extend_plan(runs, record, original, keyed.filter(|_| retried.is_none() && !is_withheld));
         let indexes = append.count..append.count + usize::from(is_kept);
-        let is_taken = resent.is_none() && sources.take(record.id, indexes, &mut append.sources);
-        let resent = resent.or_else(|| sources.resent_as(record.id));
+        let is_taken = retried.is_none() && sources.take(record.id, indexes, &mut append.sources);
+        let resent = sources.resent_as(record.id);
         let is_new = is_taken && resent.is_none();
 
         let inexact = conflicts.inexact_retry_of(record.id, original != self.old.place(record.id));
@@ -327,7 +327,7 @@ impl<'a> Remainder<'a> {
         }
         if is_erased {
             run.erased.insert(original.id.get());
-            if let Some(id) = resent.filter(|_| inexact.is_none()) {
+            if let Some(id) = retried.filter(|_| inexact.is_none()).or(resent) {
                 self.to_erase.insert(id);
             }
         } else if is_new && is_kept {
