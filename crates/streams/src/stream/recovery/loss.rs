@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use chunk_store::{ManifestChain, Origin, is_given_up};
+use chunk_store::{ManifestChain, Origin, Store, is_given_up};
 use rtrans::{Reader, TransId};
 use sealer::Error::{Damaged, Halted};
 use sealer::{Continuation, Halt, Loss, Mender, abandon_pin, accept_loss, continue_store, skip_lost_numbers};
@@ -225,6 +225,9 @@ impl NamedStream {
         }
 
         accept_loss(&store, clock)?;
+        if loss.broken_chain.is_some() {
+            self.warn_of_gaps(&log, &store)?;
+        }
         // A renumbered copy of the log that is not registered in the store yet is left to the alignment.
         if !state.node.dir.has_unfinished_replacement(&state.table) {
             self.continue_after_loss()?;
@@ -237,6 +240,29 @@ impl NamedStream {
             mender.fill_gaps()?;
         }
         Ok(recovered_rows)
+    }
+
+    /// Names the records that the log has lost or skipped, and that no chunk covers. Lost manifests may have had their rows.
+    fn warn_of_gaps(&self, log: &Reader, store: &Store) -> Result<(), Error> {
+        let mut chain = ManifestChain::of(store);
+        chain.refresh()?;
+        for (first, last) in log.gaps()? {
+            let mut first = first.get();
+            while first <= last.get() {
+                let chunk = chain.live_from(first, 0);
+                let end = chunk.map_or(u64::MAX, |chunk| chunk.first_transid).min(last.get() + 1);
+                if first < end {
+                    tracing::warn!(
+                        stream = self.state.name,
+                        "records {first} to {} are in neither the log nor the table: they are lost, unless they were erased \
+                         or had expired",
+                        end - 1
+                    );
+                }
+                first = chunk.map_or(u64::MAX, |chunk| chunk.last_transid + 1);
+            }
+        }
+        Ok(())
     }
 
     /// Lets the log continue the table after the loss of its newest manifests.

@@ -8,6 +8,7 @@ use host::sim::{ManualClock, SimDisk};
 use sealer::{Scratch, Store};
 use tokio::runtime::{Builder, Runtime};
 
+use super::warnings;
 use crate::metadata::defaults::tests::test_defaults;
 use crate::metadata::dir::StreamsDir;
 use crate::{
@@ -44,7 +45,11 @@ impl World {
         World {
             time,
             bucket: SimDisk::new(0),
-            runtime: Builder::new_current_thread().enable_time().build().unwrap(),
+            runtime: Builder::new_current_thread()
+                .enable_time()
+                .on_thread_start(warnings::share())
+                .build()
+                .unwrap(),
         }
     }
 

@@ -1,16 +1,17 @@
-//! Collects the warnings that a simulated server logs. A simulation runs on its test's thread, so each thread has a list.
+//! Collects the warnings that a simulated server logs. Each test's thread has a list, which its runtime's threads share.
 
 use std::cell::RefCell;
 use std::fmt::Debug;
 use std::ops::RangeInclusive;
-use std::sync::Once;
+use std::sync::{Arc, Mutex, Once};
 
+use host::locked;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
 thread_local! {
-    static LOGGED: RefCell<Vec<Warning>> = RefCell::default();
+    static LOGGED: RefCell<Arc<Mutex<Vec<Warning>>>> = RefCell::default();
 }
 
 #[derive(Debug, Default)]
@@ -55,7 +56,7 @@ impl<S: Subscriber> Layer<S> for Collector {
             let mut warning = Warning::default();
             event.record(&mut warning);
             println!("    warning: {} {}", warning.subject, warning.message);
-            LOGGED.with_borrow_mut(|logged| logged.push(warning));
+            LOGGED.with_borrow(|logged| locked(logged).push(warning));
         }
     }
 }
@@ -66,5 +67,11 @@ pub(super) fn take() -> Vec<Warning> {
     INSTALL.call_once(|| {
         tracing::subscriber::set_global_default(tracing_subscriber::registry().with(Collector)).unwrap();
     });
-    LOGGED.take()
+    LOGGED.with_borrow(|logged| std::mem::take(&mut *locked(logged)))
+}
+
+/// Returns a function that makes the thread which calls it share this thread's list.
+pub(super) fn share() -> impl Fn() + Send + Sync {
+    let logged = LOGGED.with_borrow(Arc::clone);
+    move || LOGGED.set(Arc::clone(&logged))
 }

@@ -229,3 +229,8 @@ fn a_directory_names_the_records_that_its_log_has_lost_and_a_restored_table_lack
     operator.restore_store(Some(true));
     assert!(!operator.has(lost));
 }
+
+#[test]
+fn an_accepted_loss_of_manifests_names_the_records_that_the_log_has_lost_before() {
+    Operator::new(468_948_268).run(40);
+}
