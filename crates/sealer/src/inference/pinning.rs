@@ -134,6 +134,17 @@ impl Shape {
         }
     }
 
+    /// Catches up with the types among a stream's `pins`, so that later rows get no inferred ones, which could round their
+    /// values. Pins that need a rewrite of the rows up to `last_record`, or that end a drop, are left to the sealer.
+    pub(crate) fn follow_types(&mut self, pins: &[Pin], last_record: u64) {
+        for pin in pins {
+            let concerns_drop = pin.is_dropped() || self.pin_on(&pin.path).is_some_and(Pin::is_dropped);
+            if !concerns_drop && !self.has_pin(pin) && !self.clone().pin_after(pin, last_record) {
+                self.pin_after(pin, last_record);
+            }
+        }
+    }
+
     /// Returns the [`PastDrop`] that replaces the pin `dropped` if its column accepts values again after `last_record`.
     pub fn past_drop(&self, dropped: &Pin, last_record: u64) -> PastDrop {
         let parsing_pins = self.pins.iter().filter(|pin| pin.parser().is_some());
