@@ -244,13 +244,22 @@ impl NamedStream {
     }
 
     /// Applies the declared types that a recovered directory has and the table lacks. Until then, queries would round the
-    /// decimals of its records, or return NULL. Without such records, a rewrite is left to the sealer, and delays no start.
+    /// decimals of its records, or return NULL. Unless records were appended again, a rewrite is left to the sealer, and
+    /// delays no start.
     pub(crate) fn apply_recovered_types(&self) -> Result<(), Error> {
         let Some(table) = self.output.outlook().map(|outlook| outlook.dataset) else { return Ok(()) };
         let lacks_types =
             table.shape().is_some_and(|shape| self.pins_missing_in(shape).iter().any(Pin::is_guess));
+        if !lacks_types {
+            return Ok(());
+        }
+
         let is_unsealed = |run: &RecoveredRun| run.after + run.copied.len() > table.last_sealed();
-        if lacks_types && self.state.metadata().recovered.iter().any(is_unsealed) {
+        let needs_rewrite =
+            |shape: Shape| self.pins_missing_in(&shape).iter().any(|pin| shape.is_rewritten_by(pin));
+        if self.state.metadata().recovered.iter().any(is_unsealed)
+            || !self.sealed_schema()?.is_some_and(needs_rewrite)
+        {
             self.apply_declared_pins()?;
         }
         Ok(())

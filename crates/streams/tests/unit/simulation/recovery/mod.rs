@@ -68,8 +68,15 @@ fn a_backup_that_is_restored_twice_keeps_the_keys_of_its_records() {
 #[test]
 fn recovered_records_have_their_declared_types_before_the_sealer_runs() {
     simulate_seed(1_612_449_052, None);
+    // These records keep their ids.
+    simulate_seed(468_948_412, None);
     // These types need a rewrite.
     simulate_seed(1_612_449_292, Some(Ack::Disk));
+}
+
+#[test]
+fn a_rebuilt_chunk_keeps_the_declared_types_that_only_lost_chunks_had() {
+    simulate_seed(468_948_352, None);
 }
 
 #[test]
