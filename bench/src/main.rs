@@ -37,6 +37,7 @@ fn main() -> ExitCode {
 fn hold(arguments: &[String]) -> Outcome<()> {
     let options = args::parse(arguments).map_err(|reason| format!("{reason}\n\n{USAGE}"))?;
     // rustls is built without a default cryptography provider.
+    #[expect(deprecated, reason = "`ring` lacks post-quantum key exchange, but `aws-lc` is a far larger build")]
     let _was_first = rustls::crypto::ring::default_provider().install_default().is_ok();
     std::fs::create_dir_all(&options.shared.dir)?;
     std::fs::create_dir_all(&options.memory)?;

@@ -48,6 +48,10 @@ impl BucketConnector {
     fn connect_with_default_client(&self, options: &ClientOptions) -> Result<HttpClient> {
         if rustls::crypto::CryptoProvider::get_default().is_none() {
             // Fails only if another thread installed a provider first, which is fine.
+            #[expect(
+                deprecated,
+                reason = "`ring` lacks post-quantum key exchange, but `aws-lc` is a far larger build"
+            )]
             let _already_installed = rustls::crypto::ring::default_provider().install_default();
         }
         let mut options = options.clone();

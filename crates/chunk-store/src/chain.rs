@@ -267,7 +267,7 @@ impl ManifestChain {
     }
 
     fn next_marker(&self) -> EpochMarker {
-        let dataset = self.last().map(|last| last.dataset.clone()).unwrap_or_default();
+        let dataset = self.last().map_or_default(|last| last.dataset.clone());
         let sequence = self.next_sequence();
         let previous = self.state.digest.clone();
         EpochMarker {

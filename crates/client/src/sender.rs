@@ -59,9 +59,8 @@ impl<'a> AppendReport<'a> {
             return print_object(format, self, Vec::new);
         }
         let skipped = self.skipped.filter(|skipped| *skipped > 0);
-        let skipped = skipped
-            .map(|skipped| format!(", and skipped {skipped} already in the stream"))
-            .unwrap_or_default();
+        let skipped =
+            skipped.map_or_default(|skipped| format!(", and skipped {skipped} already in the stream"));
         print(|out| {
             writeln!(
                 out,

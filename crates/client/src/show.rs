@@ -106,8 +106,7 @@ fn column_remarks(stream: &str, column: &Column, option: &str) -> Vec<String> {
     }
 
     if column.misfits > 0 {
-        let first =
-            column.first_misfit.map(|record| format!(", first in record {record}")).unwrap_or_default();
+        let first = column.first_misfit.map_or_default(|record| format!(", first in record {record}"));
         let values = counted(column.misfits, "value");
         lines.push(format!("misfits: {name} has type {kind}, with {values} of another type in _rest{first}"));
         if kind == "time" && matches!(column.mend.as_deref(), Some("long" | "double")) {

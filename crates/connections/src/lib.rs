@@ -198,6 +198,7 @@ fn invalid_file(path: &Path, reason: &str) -> Error {
 }
 
 /// Returns the process-wide crypto provider, or `ring` if none is installed.
+#[expect(deprecated, reason = "`ring` lacks post-quantum key exchange, but `aws-lc` is a far larger build")]
 fn crypto_provider() -> Arc<CryptoProvider> {
     CryptoProvider::get_default().cloned().unwrap_or_else(|| Arc::new(ring::default_provider()))
 }
@@ -281,7 +282,8 @@ impl Proxies {
             };
             let url = parse_proxy(&text).ok_or_else(invalid_url)?;
             if name != "HTTPS_PROXY" && plain_http.is_none() {
-                plain_http = Some(Arc::new(Matcher::builder().http(url.as_str()).no(&excluded).build()));
+                let matcher = Matcher::builder().http(url.as_str()).no(&excluded);
+                plain_http = Some(Arc::new(matcher.build_lossy()));
             }
             hosts.extend(url.host_str().map(str::to_ascii_lowercase));
             proxies

@@ -32,6 +32,7 @@ pub(crate) fn blocking_anywhere<R>(work: impl FnOnce() -> R) -> R {
 /// keeps a clone of the waker for later, which shows in the reference count. Elsewhere it wakes immediately.
 pub(crate) fn runs_spawned_tasks() -> bool {
     struct Probe;
+    #[expect(clippy::manual_noop_waker, reason = "the clones of this waker are counted")]
     impl Wake for Probe {
         fn wake(self: Arc<Probe>) {}
     }

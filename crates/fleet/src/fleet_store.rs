@@ -310,7 +310,7 @@ impl FleetStore {
     ) -> Result<Vec<Arc<Share>>, Error> {
         let cached = locked(&self.shares).clone();
         let shares = map_concurrently(workers, |worker| {
-            let name = worker.share.as_ref().map(|share| share_name(&worker.name, share)).unwrap_or_default();
+            let name = worker.share.as_ref().map_or_default(|share| share_name(&worker.name, share));
             let share = match (cached.get(&name), shares_already_read.get(&worker.name)) {
                 (Some(share), _) => Arc::clone(share),
                 (None, Some(share)) => Arc::new(share.clone()),

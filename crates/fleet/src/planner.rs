@@ -346,7 +346,7 @@ impl Planner {
             let numbers = after..store.manifests;
             // The path is empty for a manifest that starts an epoch, or that the chain no longer has.
             let path = |previous_number: u64| {
-                chain.numbered(previous_number + 1).map(|manifest| manifest.path.clone()).unwrap_or_default()
+                chain.numbered(previous_number + 1).map_or_default(|manifest| manifest.path.clone())
             };
             (1..=NEW_CHUNKS_MAX)
                 .contains(&numbers.end.saturating_sub(after))
@@ -419,7 +419,7 @@ impl Planner {
         {
             self.manifest_history.pop_front();
         }
-        self.manifest_history.front().map(|(_, counts)| counts.clone()).unwrap_or_default()
+        self.manifest_history.front().map_or_default(|(_, counts)| counts.clone())
     }
 }
 

@@ -95,6 +95,6 @@ fn move_authority_to_host(mut request: Request<Incoming>) -> Request<Incoming> {
     if let Some(Ok(host)) = request.uri().authority().map(|host| HeaderValue::from_str(host.as_str())) {
         request.headers_mut().insert(HOST, host);
     }
-    *request.uri_mut() = request.uri().path_and_query().cloned().map(Uri::from).unwrap_or_default();
+    *request.uri_mut() = request.uri().path_and_query().cloned().map_or_default(Uri::from);
     request
 }

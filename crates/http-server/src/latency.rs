@@ -31,7 +31,7 @@ pub struct LatencySnapshot {
 impl LatencyHistogram {
     pub(crate) fn record(&self, latency: Duration) {
         let micros = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
-        let bucket = usize::try_from(u64::BITS - micros.leading_zeros()).unwrap_or(BUCKETS);
+        let bucket = usize::try_from(micros.bit_width()).unwrap_or(BUCKETS);
         if let Some(counter) = self.0.buckets.get(bucket.min(BUCKETS - 1)) {
             counter.fetch_add(1, Ordering::Relaxed);
         }

@@ -282,11 +282,10 @@ impl Cache {
         }
 
         let mut opened_entry = self.shared.open_or_create(&mut entries, identity, &name)?;
-        opened_entry.verified =
-            entries.by_name.get(&name).map(|info| info.verified.clone()).unwrap_or_default();
+        opened_entry.verified = entries.by_name.get(&name).map_or_default(|info| info.verified.clone());
         let info = read_entry_info(&opened_entry).ok()?;
         let entry = Arc::new(opened_entry);
-        let blocks = entries.remove(&name).map(|old_info| old_info.blocks).unwrap_or_default();
+        let blocks = entries.remove(&name).map_or_default(|old_info| old_info.blocks);
         entries.insert(name, EntryInfo { entry: Arc::downgrade(&entry), blocks, ..info });
         Some(entry)
     }

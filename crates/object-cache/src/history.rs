@@ -438,7 +438,7 @@ impl History {
     /// Returns the deadline until which running queries may continue with the old version.
     fn drain_deadline(&self, now: Duration) -> Duration {
         let staleness_deadline =
-            self.visible.as_ref().map(|tracked| tracked.confirmed_at).unwrap_or_default() + STALE_MAX;
+            self.visible.as_ref().map_or_default(|tracked| tracked.confirmed_at) + STALE_MAX;
         let is_parquet = self.conflicting(now).any(|tracked| tracked.version.parquet().is_some());
         let drain_start = if is_parquet {
             self.query_waiting_since

@@ -53,7 +53,7 @@ impl PartBounds {
             tail = longer_tail;
         }
 
-        let mut bounds = reader.finish().map(|metadata| PartBounds::of(&metadata)).unwrap_or_default();
+        let mut bounds = reader.finish().map_or_default(|metadata| PartBounds::of(&metadata));
         // The footer itself is a part too. The last 8 bytes of the file follow it: its length and the magic number.
         let footer_len = tail
             .len()

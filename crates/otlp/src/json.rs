@@ -100,7 +100,7 @@ pub(crate) fn any<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
 }
 
 pub(crate) fn text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes, D::Error> {
-    Ok(Option::<RawString>::deserialize(deserializer)?.map(|text| text.0).unwrap_or_default())
+    Ok(Option::<RawString>::deserialize(deserializer)?.map_or_default(|text| text.0))
 }
 
 pub(crate) fn texts<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Bytes>, D::Error> {

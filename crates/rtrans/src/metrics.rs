@@ -96,7 +96,7 @@ impl Metrics {
 
 /// Returns the histogram bucket of a latency, see [`Metrics::syncs_by_time`].
 fn bucket(micros: u64) -> usize {
-    let bits = u64::BITS - micros.leading_zeros();
+    let bits = micros.bit_width();
     usize::try_from(bits).map_or(BUCKETS - 1, |bits| bits.min(BUCKETS - 1))
 }
 

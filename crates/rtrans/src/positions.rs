@@ -203,7 +203,7 @@ fn encode(position: Position) -> [u8; SLOT_BYTES] {
 }
 
 fn decode(bytes: &[u8]) -> Option<Position> {
-    let slots = bytes.chunks_exact(SLOT_BYTES).filter_map(decode_slot);
+    let slots = bytes.as_chunks::<SLOT_BYTES>().0.iter().filter_map(|slot| decode_slot(slot));
     slots.chain(decode_original(bytes)).max_by_key(|position| position.generation)
 }
 

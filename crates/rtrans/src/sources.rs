@@ -115,7 +115,7 @@ impl Sources {
 
     /// Returns the progress of a source. An unknown source has no records.
     pub fn progress(&self, key: &SourceKey) -> SourceProgress {
-        self.spans.get(key).map(|spans| progress_of(spans)).unwrap_or_default()
+        self.spans.get(key).map_or_default(|spans| progress_of(spans))
     }
 
     /// Returns the progress of each source, in the order of their keys.
@@ -292,7 +292,7 @@ impl Sources {
 fn progress_of(spans: &[SourceSpan]) -> SourceProgress {
     let progress_through =
         |last: &SourceSpan| SourceProgress { records: last.end(), is_doubtful: last.is_doubtful };
-    spans.last().map(progress_through).unwrap_or_default()
+    spans.last().map_or_default(progress_through)
 }
 
 fn mark_doubtful(spans: &mut [SourceSpan]) {

@@ -128,7 +128,7 @@ fn render_page(name: &str, list: &ListRequest, page: &ListPage) -> String {
             "<Key>{}</Key><LastModified>{modified}</LastModified><ETag>{}</ETag><Size>{}</Size>\
              <StorageClass>{}</StorageClass>",
             encode(key),
-            escape(object.etag.as_deref().map(quoted).unwrap_or_default()),
+            escape(object.etag.as_deref().map_or_default(quoted)),
             object.size,
             escape(object.storage_class.as_deref().unwrap_or("STANDARD")),
         );

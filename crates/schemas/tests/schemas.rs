@@ -339,9 +339,7 @@ fn bare_bytes_have_no_length_and_a_map_counts_among_nested_messages_only_in_a_de
 
 /// Returns why a JSON schema cannot follow another, or nothing.
 fn json_refusal(old: &Value, new: &Value) -> String {
-    second_version("JSON", &old.to_string(), "JSON", &new.to_string())
-        .map(|error| error.message)
-        .unwrap_or_default()
+    second_version("JSON", &old.to_string(), "JSON", &new.to_string()).map_or_default(|error| error.message)
 }
 
 #[test]

@@ -138,7 +138,7 @@ impl Toolbox {
             format!("missing prerequisites; install them by hand:\n{}", by_hand(&refused))
         })?;
         // Debian packages come first, and in one call: apt reads its lists on each call, and the others need
-        // Python and npm.
+        // Python.
         let packages: Vec<&str> = installable.iter().flat_map(|install| install.debian()).copied().collect();
         if !packages.is_empty() {
             eprintln!("    installing: apt-get install {}", packages.join(" "));
@@ -192,6 +192,7 @@ impl Toolbox {
             Install::Application(name) => self.application(name).install(&self.python()),
             Install::Npm(packages) => {
                 let mut command = Command::new("npm");
+                command.env("PATH", self.path());
                 // Node.js has its own list of certificate authorities, but a network may have one that only the
                 // system trusts.
                 if std::env::var_os(AUTHORITIES_OF_NODE).is_none() && Path::new(AUTHORITIES).exists() {
@@ -357,7 +358,6 @@ mod tests {
                 "java",
                 "Python 3 with venv",
                 "chromium",
-                "npm",
                 "curl",
                 "qemu"
             ]

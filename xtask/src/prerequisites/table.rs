@@ -232,16 +232,20 @@ pub(super) const TABLE: &[Prerequisite] = &[
         install: Install::Debian(&["chromium"]),
     },
     Prerequisite {
-        what: "npm",
+        what: "Node.js 26 or later, with npm",
         gate: Gate::External,
-        probe: Probe::Succeeds(&["npm", "--version"]),
-        install: Install::Debian(&["nodejs", "npm"]),
+        probe: Probe::Succeeds(&[
+            "sh",
+            "-c",
+            "npm --version && node -e 'assert(parseInt(process.versions.node) >= 26)'",
+        ]),
+        install: Install::Conda("nodejs=26"),
     },
     Prerequisite {
         what: "biome and tsc",
         gate: Gate::External,
         probe: Probe::Succeeds(&["biome", "--version"]),
-        install: Install::Npm(&["@biomejs/biome@2.6.11", "typescript@7.1.2"]),
+        install: Install::Npm(&["@biomejs/biome@2.6.13", "typescript@7.1.2"]),
     },
     Prerequisite {
         what: "kafkajs",
@@ -259,14 +263,13 @@ pub(super) const TABLE: &[Prerequisite] = &[
         what: "OpenTelemetry for Node.js",
         gate: Gate::External,
         probe: Probe::NpmPackage("@opentelemetry/sdk-node"),
-        install: Install::Npm(&["@opentelemetry/sdk-node@0.222.0", "@opentelemetry/api@1.9.0"]),
+        install: Install::Npm(&["@opentelemetry/sdk-node@0.303.0", "@opentelemetry/api@1.10.0"]),
     },
     Prerequisite {
         what: "Azurite",
         gate: Gate::External,
         probe: Probe::NpmPackage("azurite"),
-        // The newest release needs Node.js 22.
-        install: Install::Npm(&["azurite@3.35.0"]),
+        install: Install::Npm(&["azurite@3.38.0"]),
     },
     Prerequisite {
         what: "curl",
@@ -321,13 +324,13 @@ pub(super) const TABLE: &[Prerequisite] = &[
         what: "cargo-nextest",
         gate: Gate::Runner,
         probe: Probe::Succeeds(&["cargo-nextest", "--version"]),
-        install: Install::Cargo { name: "cargo-nextest", version: "0.9.143", options: &["--debug"] },
+        install: Install::Cargo { name: "cargo-nextest", version: "0.9.155", options: &["--debug"] },
     },
     Prerequisite {
         what: "s3s-fs",
         gate: Gate::Stores,
         probe: Probe::Succeeds(&["s3s-fs", "--version"]),
-        install: Install::Cargo { name: "s3s-fs", version: "0.14.1", options: &["--features", "binary"] },
+        install: Install::Cargo { name: "s3s-fs", version: "0.17.0", options: &["--features", "binary"] },
     },
     Prerequisite {
         what: "garage",
@@ -391,7 +394,7 @@ pub(super) const TABLE: &[Prerequisite] = &[
         probe: Probe::Succeeds(&["cargo-semver-checks", "--version"]),
         install: Install::Cargo {
             name: "cargo-semver-checks",
-            version: "0.51.0",
+            version: "0.52.0",
             options: &["--debug", "--config=profile.dev.debug=false"],
         },
     },

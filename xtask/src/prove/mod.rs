@@ -47,7 +47,7 @@ pub(crate) fn parts(names: &[String]) -> Result<Vec<&'static Part>, String> {
         if all().any(|part| part.name == whole) {
             return Err(format!("a name with spaces needs quotes: prove \"{whole}\""));
         }
-        let near = nearest(unknown).map(|name| format!("; did you mean `{name}`?")).unwrap_or_default();
+        let near = nearest(unknown).map_or_default(|name| format!("; did you mean `{name}`?"));
         let known: Vec<_> = all().map(|part| format!("`{}`", part.name)).collect();
         return Err(format!("prove has no part `{unknown}`{near}\navailable parts: {}", known.join(", ")));
     }

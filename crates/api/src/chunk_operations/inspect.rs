@@ -84,8 +84,8 @@ impl Operation for StatusOperation {
             status: StatusReport::collect(&work.hold, &work.health),
             fetched_bytes: work.hold.totals().fetched_bytes,
             streams: components.as_ref().and_then(|components| components.streams()),
-            alerts: components.as_ref().map(|components| components.alert_rules()).unwrap_or_default(),
-            tables: components.map(|components| components.tables()).unwrap_or_default(),
+            alerts: components.as_ref().map_or_default(|components| components.alert_rules()),
+            tables: components.map_or_default(|components| components.tables()),
         })
     }
 }

@@ -104,7 +104,7 @@ impl StatusReport {
         StatusReport {
             is_well: conditions.is_empty(),
             troubles: conditions,
-            warnings: health.components().map(|components| components.warnings()).unwrap_or_default(),
+            warnings: health.components().map_or_default(|components| components.warnings()),
             chunks: ChunkCounts::new(&totals, &hold.partial_chunks()),
             data_dirs: data_dirs.iter().map(DataDirReport::new).collect(),
             datasets: hold.datasets().iter().map(|id| DatasetCoverage::new(hold, id)).collect(),

@@ -79,7 +79,7 @@ impl ChunkReport {
             source: status.source.clone(),
             pins: status.pins,
             pinned_for_ms: status.pinned_for.map(milliseconds),
-            path: status.path.as_deref().map(PathReport::new).unwrap_or_default(),
+            path: status.path.as_deref().map_or_default(PathReport::new),
             leases: status.leases.clone(),
         }
     }

@@ -482,7 +482,7 @@ mod tests {
 
     /// Collects the lines of `after_help` texts that are hard-wrapped in the middle of a sentence.
     fn collect_hard_wrapped_lines(command: &clap::Command, found: &mut Vec<String>) {
-        let text = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+        let text = command.get_after_help().map_or_default(ToString::to_string);
         let lines: Vec<&str> = text.lines().collect();
         for pair in lines.windows(2) {
             let is_cut = pair[0].len() > 80 && !pair[0].ends_with(['.', ':', ';', ')']);

@@ -227,7 +227,7 @@ mod tests {
         // `set` asks only for some settings, and the others select what a destructive command removes.
         let harmless = ["set", "where", "older-than", "seen-by-all"];
         let removes = |help: Option<&StyledStr>| {
-            let help = help.map(ToString::to_string).unwrap_or_default();
+            let help = help.map_or_default(ToString::to_string);
             let verbs = [
                 "Remove",
                 "Erase",

@@ -35,10 +35,9 @@ pub fn show(
 ) -> CommandResult<Exit> {
     let matches = args::command().get_matches();
     let (_, config) = load(&matches)?;
-    let file = serve.config.as_ref().map(|file| file.display().to_string()).unwrap_or_default();
-    let mut settings = serve_matches_of(&matches)
-        .map(|matches| collect_settings(matches, &config, &file))
-        .unwrap_or_default();
+    let file = serve.config.as_ref().map_or_default(|file| file.display().to_string());
+    let mut settings =
+        serve_matches_of(&matches).map_or_default(|matches| collect_settings(matches, &config, &file));
     add_stream_defaults(&mut settings);
     for setting in &mut settings {
         setting.value = setting.value.split(' ').map(redact_urls).collect::<Vec<_>>().join(" ");

@@ -239,7 +239,7 @@ impl Columns {
     /// Plans the columns of the files that were added since the last call, and prints the notes on them.
     pub(super) fn plan_added(&mut self, parquet: Option<&ParquetLoad>) -> CommandResult<()> {
         let notes = self.client.notes.clone();
-        let wanted = parquet.map(ParquetLoad::columns).unwrap_or_default();
+        let wanted = parquet.map_or_default(ParquetLoad::columns);
         for column in &wanted {
             if let Some(kind) = &column.kind {
                 self.plan.offer(&column.path, kind);
@@ -355,7 +355,7 @@ impl Columns {
 
     /// Returns the types for the second pass over CSV.
     pub(super) fn csv_types(&self, group: Option<CsvGroup>) -> ColumnTypes {
-        group.and_then(|group| self.groups.get(group.0)).map(|group| group.types.clone()).unwrap_or_default()
+        group.and_then(|group| self.groups.get(group.0)).map_or_default(|group| group.types.clone())
     }
 
     /// Prints the notes that arose in a pipe after its first bytes were judged. `types` has seen the whole pipe.

@@ -189,7 +189,7 @@ impl Split {
     }
 
     pub(super) fn digest(self, each: Option<&BatchPath>) -> u16 {
-        let each = each.map(|each| format!(" {each}")).unwrap_or_default();
+        let each = each.map_or_default(|each| format!(" {each}"));
         let multiline = if self.is_multiline { " multiline" } else { "" };
         let text = format!(
             "{}{multiline}{each}{}",

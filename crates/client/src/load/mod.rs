@@ -114,7 +114,7 @@ impl Load {
             if let Some(pin) = &load.line_pin {
                 columns.pin_lines(pin)?;
             }
-            columns.widen(&trial.map(|trial| trial.widenings).unwrap_or_default())?;
+            columns.widen(&trial.map_or_default(|trial| trial.widenings))?;
             if !(columns.declare()? && runtime.block_on(labels::store(client, &options.stream, &labels))?) {
                 continue;
             }

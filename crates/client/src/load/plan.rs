@@ -57,7 +57,7 @@ pub(super) fn plan(
     // The list comes first, so that no label describes a later version of a file than the one that is hashed.
     let report = runtime.block_on(fetch_known(client, options, &planned))?;
     let is_tracked = report.is_some();
-    let known = report.map(KnownFiles::from).unwrap_or_default();
+    let known = report.map_or_default(KnownFiles::from);
     let mut files = hash(&mut planned, &known, cache, options, notes)?;
     skip_needless_removed_files(&mut planned, &mut files, &known, options);
     let matching = Matching::new(&known, &files, options.resumes());

@@ -37,7 +37,7 @@ impl Targets {
         let mut targets = Targets::default();
         let paths = leaf_paths(fields_of(columns));
         for (path, found) in paths.iter().zip(match_header(paths.clone())?) {
-            let own = Pin::new(path, "text").map(|pin| pin.keys().to_vec()).unwrap_or_default();
+            let own = Pin::new(path, "text").map_or_default(|pin| pin.keys().to_vec());
             for (depth, (name, key)) in own.iter().zip(&found.keys).enumerate() {
                 if name != key {
                     targets.keys.insert(own.split_at(depth + 1).0.to_vec(), key.clone());

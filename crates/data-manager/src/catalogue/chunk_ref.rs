@@ -275,7 +275,7 @@ impl Locations {
             let (folder, hash) = layout::split_foreign_path(path, &record.block_range)?;
             Some((folder, ArrayString::from(hash).ok()?))
         });
-        let hash = folder_and_hash.map(|(_, hash)| hash).unwrap_or_default();
+        let hash = folder_and_hash.map_or_default(|(_, hash)| hash);
 
         let can_share_location = |last: &&Arc<Location>| {
             let SharedLocation { dataset_id, dir, names, foreign, .. } = &*last.shared;

@@ -156,7 +156,7 @@ impl Entry {
         let wanted = self.wanted.as_ref();
         let bytes = wanted.and_then(WantedChunk::bytes).unwrap_or(UNKNOWN_BYTES);
         let staged = self.staged.map_or(0, |staged| staged.done_bytes);
-        let priority = wanted.map(|wanted| wanted.priority).unwrap_or_default();
+        let priority = wanted.map_or_default(|wanted| wanted.priority);
         QueueKey::new(priority, self.arrived, bytes.saturating_sub(staged), id)
     }
 

@@ -165,7 +165,7 @@ fn entry_status(id: &ChunkId, entry: &Entry, now: Duration, clock: &Clock) -> Op
         block_range: content.block_range.clone(),
         state,
         is_wanted: wanted.is_some(),
-        priority: wanted.map(|wanted| wanted.priority).unwrap_or_default(),
+        priority: wanted.map_or_default(|wanted| wanted.priority),
         attempts: entry.attempts,
         last_error: entry.error.as_ref().map(ToString::to_string),
         last_failure: entry.error.as_ref().map(|error| error.kind.failure()),

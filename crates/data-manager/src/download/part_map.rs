@@ -267,7 +267,7 @@ impl Header {
 
 impl HeaderFile {
     fn of(file: &FileSpec) -> HeaderFile {
-        let (blake3, xxh3) = file.sum.as_ref().map(checksum_fields).unwrap_or_default();
+        let (blake3, xxh3) = file.sum.as_ref().map_or_default(checksum_fields);
         HeaderFile {
             name: file.name.clone(),
             url_key: hex::encode(blake3::hash(redacted(&file.url).as_bytes()).as_bytes()),

@@ -295,7 +295,7 @@ impl RequestScheduler {
     /// Returns how many of the next `rest` bytes of a file one request to a source should fetch.
     pub(crate) fn run_bytes(&self, source: &str, rest: u64) -> u64 {
         let inner = self.lock();
-        let stats = inner.sources.get(source).map(|state| state.health.stats()).unwrap_or_default();
+        let stats = inner.sources.get(source).map_or_default(|state| state.health.stats());
         inner.run_bytes(stats, rest)
     }
 

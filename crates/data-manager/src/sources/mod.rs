@@ -81,7 +81,7 @@ impl Sources {
     }
 
     pub(crate) fn headers(&self) -> RequestHeaders {
-        self.http.as_ref().map(HttpSource::headers).unwrap_or_default()
+        self.http.as_ref().map_or_default(HttpSource::headers)
     }
 
     /// Returns how the paths in descriptors are interpreted.

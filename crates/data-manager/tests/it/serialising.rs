@@ -14,8 +14,8 @@ fn a_chunk_is_written_as_a_descriptor_and_its_status_with_the_same_ids() {
     let id = format!("0x{}", "01".repeat(32));
     assert!(written["id"] == *id && written["block_range"] == json!({"start": 0, "end": 36}), "{written}");
     let descriptor = parse_descriptors(written.to_string().as_bytes()).unwrap().remove(0);
-    assert!(descriptor.chunk() == chunk);
-    assert!(from_value::<DataChunk>(written).unwrap() == chunk);
+    assert_eq!(descriptor.chunk(), chunk);
+    assert_eq!(from_value::<DataChunk>(written).unwrap(), chunk);
 
     let home = tempfile::tempdir().unwrap();
     let hold = Hold::open(Options::new(home.path())).unwrap();

@@ -204,7 +204,7 @@ fn damage_costs_one_page() {
     let snapshot = IndexSnapshot::decode(cut).expect("its tables are good");
     let (read_entries, read_damage) = read(&snapshot);
     assert_eq!(read_damage, one(2 * PAGE_RECORDS..entries.len()));
-    assert!(read_entries == entries[..2 * PAGE_RECORDS]);
+    assert_eq!(read_entries, entries[..2 * PAGE_RECORDS]);
 }
 
 #[test]

@@ -65,7 +65,7 @@ impl ColumnReader {
 
     /// Returns the bytes of the file that must be added before these rows can be read.
     pub fn missing_ranges(&self, rows: &Selection) -> Vec<Range<u64>> {
-        self.stored.as_ref().map(|stored| stored.missing_ranges(rows)).unwrap_or_default()
+        self.stored.as_ref().map_or_default(|stored| stored.missing_ranges(rows))
     }
 
     /// Adds the bytes of the file from `start` on.

@@ -203,7 +203,7 @@ fn reversed(parts: &[String]) -> String {
             _ => alternatives.push(String::new()),
         }
     }
-    groups.pop().map(|(_, alternatives, captures)| joined(alternatives, captures)).unwrap_or_default()
+    groups.pop().map_or_default(|(_, alternatives, captures)| joined(alternatives, captures))
 }
 
 fn consume(chars: &mut Chars<'_>, prefix: &str) -> bool {

@@ -24,7 +24,7 @@ pub(super) fn wildcard_columns(
     schema: &DFSchema,
     context: &mut dyn RelationPlannerContext,
 ) -> Result<Scope> {
-    let path = prefix.map(identifiers).unwrap_or_default();
+    let path = prefix.map_or_default(identifiers);
     let table = match &path[..] {
         [] if scope.columns.is_empty() => return Err(invalid_query("SELECT * needs a FROM")),
         [] => None,

@@ -91,7 +91,7 @@ impl Comparison {
         if is_column(&self.left) {
             return Some((self.operator, &self.right));
         }
-        Some((self.operator.swap()?, &self.left)).filter(|_| is_column(&self.right))
+        is_column(&self.right).then_some((self.operator.swap()?, &self.left))
     }
 }
 

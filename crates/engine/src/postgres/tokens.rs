@@ -20,7 +20,7 @@ pub(super) struct Setting {
 impl<'a> Tokens<'a> {
     /// Returns the next token in capitals if it is an unquoted word, and otherwise an empty string.
     pub(super) fn peek_word(&self) -> String {
-        self.rest.first().map(word_of).unwrap_or_default()
+        self.rest.first().map_or_default(word_of)
     }
 
     /// Reads the next token if it is this word, which is in capitals.

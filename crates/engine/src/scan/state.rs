@@ -149,7 +149,7 @@ impl Scan {
     /// Returns how many rows to filter next, unless it is a whole row group.
     pub(super) fn next_step(&self) -> Option<usize> {
         let grow = |rows: usize| rows.checked_mul(STEP_GROWTH).filter(|_| self.may_end_early());
-        self.step_rows.fetch_update(Ordering::Relaxed, Ordering::Relaxed, grow).ok()
+        self.step_rows.try_update(Ordering::Relaxed, Ordering::Relaxed, grow).ok()
     }
 
     /// Returns the current state of the dynamic filters.

@@ -162,8 +162,7 @@ impl TableProvider for ServerTable {
         let condition = conjunction_opt(
             filters.iter().filter_map(|it| state.create_physical_expr(it.clone(), &columns).ok()),
         );
-        let filtered =
-            condition.as_ref().map(|condition| Leaf::all_in(condition, &schema)).unwrap_or_default();
+        let filtered = condition.as_ref().map_or_default(|condition| Leaf::all_in(condition, &schema));
 
         let mut files = self.files(&schema, &filtered).await?;
         let rows_in = |files: &[DataFile]| files.iter().map(|file| file.rows).sum::<u64>();

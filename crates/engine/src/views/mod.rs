@@ -263,8 +263,7 @@ impl Finder {
 /// Names the view in an error. Its position would be taken for one in the query.
 fn in_view(error: &DataFusionError, name: &str, sql: &str) -> DataFusionError {
     let error = from_datafusion(error, sql, &[]);
-    let place =
-        error.place.map(|(line, column)| format!(" (its line {line}, column {column})")).unwrap_or_default();
+    let place = error.place.map_or_default(|(line, column)| format!(" (its line {line}, column {column})"));
     external_error(QueryError {
         what: format!("in the view {name}: {}{place}", error.what),
         place: None,

@@ -342,8 +342,8 @@ fn the_same_seed_and_calls_leave_the_same_disk() {
         }
         (trees, sim.trace(), sim.calls())
     };
-    assert!(run(5) == run(5));
-    assert!(run(5).0 != run(6).0);
+    assert_eq!(run(5), run(5));
+    assert_ne!(run(5).0, run(6).0);
 }
 
 #[test]

@@ -145,7 +145,7 @@ impl Column {
             self.first_exponent.get_or_insert_with(example);
         }
 
-        if let Some(date) = Some(text).filter(|_| kind == Text).and_then(Date::parse) {
+        if let Some(date) = (kind == Text).then_some(text).and_then(Date::parse) {
             self.dates.observe(date);
             self.first_date.get_or_insert_with(example);
         } else if kind != Missing {

@@ -117,7 +117,7 @@ impl Conversion {
             }
             Conversion::Date { respells_unambiguous, respells_month_first } => {
                 let may_respell = respells_unambiguous || respells_month_first.is_some();
-                let date = Some(text).filter(|_| may_respell && written != DigitString).and_then(Date::parse);
+                let date = (may_respell && written != DigitString).then_some(text).and_then(Date::parse);
                 let result = match (date, respells_month_first) {
                     (Some(date @ Date { format: Format::Unambiguous, is_rfc_3339: false, .. }), _)
                         if respells_unambiguous =>

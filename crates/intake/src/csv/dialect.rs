@@ -8,7 +8,7 @@ use crate::window::Window;
 
 /// The candidate delimiters. If several fit the sampled rows equally well, the last in this list wins: a comma is more
 /// likely than a tab to be part of a cell's text.
-const DELIMITERS: [u8; 4] = [b'|', b',', b';', b'\t'];
+const DELIMITERS: [u8; 4] = *b"|,;\t";
 
 /// The number of rows that are sampled, and how many of them may be title rows above the header.
 const SAMPLE_ROWS_MAX: usize = 32;

@@ -159,7 +159,7 @@ impl Writer {
         let free = self.segments.free_block(next)?;
         self.lower_tail(next)?;
         self.handles.mark_unsynced(slot.dir);
-        self.cut_to(Cursor { next, free, dir: Some(slot.dir).filter(|_| !slot.is_first_of_dir()) })
+        self.cut_to(Cursor { next, free, dir: (!slot.is_first_of_dir()).then_some(slot.dir) })
     }
 
     /// Removes the directories whose records are all before `first`. Returns the first record that is left.

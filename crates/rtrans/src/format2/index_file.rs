@@ -202,7 +202,7 @@ impl IndexFile {
         let map = index.map(len).ok()?;
         let mut types = vec![0; header.types as usize * 4];
         map.read_exact_at(&mut types, header.types_offset()).ok()?;
-        let types = types.chunks_exact(4).filter_map(|bytes| u32_at(bytes, 0)).collect();
+        let types = types.as_chunks::<4>().0.iter().filter_map(|bytes| u32_at(bytes, 0)).collect();
         let mut index = IndexFile { header, map, types, has_holes: false };
         // The index was not synced when it was written, so all of it is verified here. The times and types
         // are trusted afterwards: if the index had a wrong type for a record, a search for the right type
@@ -354,8 +354,9 @@ impl IndexHeader {
     /// Returns true if records are lost, from the entries of the batches in the body.
     fn has_holes_in(&self, body: &[u8]) -> bool {
         let start = usize::try_from(self.offsets_bytes()).unwrap_or(usize::MAX);
-        let entries = body.get(start..).unwrap_or_default().chunks_exact(BATCH_ENTRY_BYTES);
-        let mut entries = entries.take(self.batches as usize).filter_map(BatchEntry::read_from);
+        let (entries, _) = body.get(start..).unwrap_or_default().as_chunks::<BATCH_ENTRY_BYTES>();
+        let mut entries =
+            entries.iter().take(self.batches as usize).filter_map(|entry| BatchEntry::read_from(entry));
         entries.any(|entry| entry.offset == HOLE)
     }
 

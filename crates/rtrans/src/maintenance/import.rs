@@ -88,7 +88,7 @@ pub fn resume_import(from: &Reader, to: &Log, after: Option<TransId>) -> Result<
     from.refresh()?;
     let (Some(first), Some(last)) = (from.first(), from.last_seen()) else { return Ok(imported) };
     let mut existing = to.scan(after.map_or(TransId::FIRST, TransId::next)..).fuse();
-    let timelines_from = Some(from).filter(|_| after.is_none() && first == TransId::FIRST);
+    let timelines_from = (after.is_none() && first == TransId::FIRST).then_some(from);
 
     for batch in from.batches(first..=last) {
         match batch {

@@ -38,7 +38,7 @@ fn effect(image: &Image, path: &Path, offset: usize) -> Effect {
         };
     }
     let indexes = image.iter().filter(|(path, _)| path.to_str().unwrap().contains("index"));
-    for entry in indexes.flat_map(|(_, bytes)| bytes.chunks_exact(36)) {
+    for entry in indexes.flat_map(|(_, bytes)| bytes.as_chunks::<36>().0) {
         let number =
             |at: usize| usize::try_from(u32::from_le_bytes(entry[at..at + 4].try_into().unwrap())).unwrap();
         let start = number(20) * 16;

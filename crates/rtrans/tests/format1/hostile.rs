@@ -122,7 +122,7 @@ fn any_bytes_are_survived() {
             let mut bytes = dice.bytes(len);
             if dice.roll(2) == 0 {
                 // Entries with correct ids get past the first checks.
-                for (id, entry) in (1u64..).zip(bytes.chunks_exact_mut(36)) {
+                for (id, entry) in (1u64..).zip(bytes.as_chunks_mut::<36>().0) {
                     entry[..8].copy_from_slice(&id.to_le_bytes());
                     entry[12..20].fill(0);
                 }

@@ -147,7 +147,7 @@ impl Resolver {
         attributes.insert("name".to_owned(), name.clone().into());
         remove_unset(&mut attributes, |alias| qualified(alias, namespace));
 
-        for alias in attributes.get("aliases").map(list).unwrap_or_default() {
+        for alias in attributes.get("aliases").map_or_default(list) {
             self.names.entry(text(alias).to_owned()).or_insert_with(|| name.clone());
         }
         self.names.insert(name.clone(), name.clone());
@@ -190,7 +190,7 @@ pub(super) fn text(json: &Value) -> &str {
 }
 
 pub(super) fn list(json: &Value) -> &[Value] {
-    json.as_array().map(Vec::as_slice).unwrap_or_default()
+    json.as_array().map_or_default(Vec::as_slice)
 }
 
 pub(super) fn fields(definition: &Value) -> &[Value] {

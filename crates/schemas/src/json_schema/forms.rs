@@ -178,5 +178,5 @@ impl<'s> Node<'s> {
 }
 
 pub(super) fn list(json: &Value) -> &[Value] {
-    json.as_array().map(Vec::as_slice).unwrap_or_default()
+    json.as_array().map_or_default(Vec::as_slice)
 }

@@ -213,7 +213,7 @@ impl FieldIds {
     }
 
     fn compare_with_list(&self, chunk: &Manifest, file: &str, schema: &Schema) -> Result<(), Error> {
-        let columns = self.tables.get(file).map(Vec::as_slice).unwrap_or_default();
+        let columns = self.tables.get(file).map_or_default(Vec::as_slice);
         for field in schema.fields() {
             let Some(id) = field.metadata().get(PARQUET_FIELD_ID_META_KEY) else { continue };
             let name = field.name();
@@ -375,7 +375,7 @@ impl FieldIds {
 
     /// Returns a table's schema with the field ids of its columns.
     pub(crate) fn number(&self, table: &str, schema: &Schema) -> SchemaRef {
-        let columns = self.tables.get(table).map(Vec::as_slice).unwrap_or_default();
+        let columns = self.tables.get(table).map_or_default(Vec::as_slice);
         let fields = schema.fields().iter().map(|field| {
             let column = columns.iter().find(|column| column.name == *field.name());
             let field = Field::clone(field);
@@ -386,7 +386,7 @@ impl FieldIds {
                 }
                 _ => field,
             };
-            field.with_metadata(column.map(|column| field_id_metadata(column.id)).unwrap_or_default())
+            field.with_metadata(column.map_or_default(|column| field_id_metadata(column.id)))
         });
         Arc::new(Schema::new(fields.collect::<Vec<_>>()))
     }

@@ -169,7 +169,7 @@ impl Encoder {
         let writer = match &mut self.writer {
             Some(writer) => writer,
             none if self.portions.is_none() => {
-                none.insert(Writer::of_shape(&self.schema, Some(portion).filter(|_| !self.is_short))?)
+                none.insert(Writer::of_shape(&self.schema, (!self.is_short).then_some(portion))?)
             }
             none => none.insert(Writer::of_plan(&self.schema, portion)?),
         };

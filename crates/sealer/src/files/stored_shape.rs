@@ -212,7 +212,7 @@ impl FileBuilder<'_, '_> {
         }
 
         let encoder = self.encoder.get_or_insert_with(|| {
-            let prefix = SpilledPrefix::new(Some(self.work.scratch.clone()).filter(|_| self.job.is_stored()));
+            let prefix = SpilledPrefix::new(self.job.is_stored().then_some(self.work.scratch.clone()));
             let encoder =
                 Encoder::of_shape(self.file, SchemaRef::clone(schema)).short(is_last).with_prefix(prefix);
             // Only stored files get an n-gram filter. A file with a single batch gets one later, when it is compacted.
@@ -277,7 +277,7 @@ pub(crate) fn is_torn(chain: &ManifestChain) -> bool {
 
 /// Returns the chunks that a pin's unfinished rewrite has created. If one of them replaces another, it comes first.
 pub(crate) fn made_by_pin(chain: &ManifestChain) -> Vec<&Manifest> {
-    trace_rewrite(chain).map(|chunks| chunks.created).unwrap_or_default()
+    trace_rewrite(chain).map_or_default(|chunks| chunks.created)
 }
 
 /// The chunks that take part in a pin's unfinished rewrite.

@@ -235,7 +235,7 @@ fn encode_leaf(
     let has_dictionary = columns.columns().iter().any(|column| properties.dictionary_enabled(column.path()));
     let dummy_file = SerializedFileWriter::new(io::sink(), columns.root_schema_ptr(), properties)?;
     let writer =
-        ArrowRowGroupWriterFactory::new(&dummy_file, Arc::clone(schema)).create_column_writers(0)?.pop();
+        ArrowRowGroupWriterFactory::try_new(&dummy_file, Arc::clone(schema))?.create_column_writers(0)?.pop();
     let mut writer = writer.ok_or_else(|| ParquetError::General("a column has no values".to_owned()))?;
 
     let mut dictionary_bytes = 0;

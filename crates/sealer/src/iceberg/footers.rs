@@ -95,7 +95,7 @@ impl Dataset {
     /// [`Error::Store`]; [`Error::Damaged`] for a file that differs from what was sealed.
     pub fn footers(&self, table: &str, store: &Store, indices: &[usize]) -> Result<ReadFooters, Error> {
         let file = format!("{table}.parquet");
-        let columns = self.tables.get(&file).map(Vec::as_slice).unwrap_or_default();
+        let columns = self.tables.get(&file).map_or_default(Vec::as_slice);
         let chunks = indices.iter().filter_map(|index| self.chunks.get(*index));
         let ranges_by_chunk = chunks.map(|chunk| {
             let footer = footer(store, chunk, &file)?;

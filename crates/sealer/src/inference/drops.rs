@@ -55,7 +55,7 @@ impl PastDrop {
 
     /// Returns the path of the column.
     pub fn path(&self) -> String {
-        self.pins.first().map(Pin::path).unwrap_or_default()
+        self.pins.first().map_or_default(Pin::path)
     }
 
     /// Returns whether this drop removes all that `other` does.

@@ -66,7 +66,7 @@ fn unparse_within(column: Option<&Node>, value: &mut Json<'_>, cells_left: &mut 
         Json::List(_)
             if may_be(Kind::List) && (!is_empty_value(value) || column.is_some_and(Node::is_declared)) =>
         {
-            let mut estimate = column.map(CellEstimate::of).unwrap_or_default();
+            let mut estimate = column.map_or_default(CellEstimate::of);
             let mut new_columns_left = DEPTH_MAX * LEAVES_MAX;
             estimate.add(value, DEPTH_MAX, &mut new_columns_left);
             // An estimate that ran out of columns is incomplete, so assume the worst case.

@@ -159,7 +159,11 @@ impl Objects {
     }
 
     /// Serves a GET request for the object `location`, if there is a file at `url`.
-    #[expect(clippy::unused_async, reason = "it is released as an async method")]
+    #[expect(
+        clippy::unused_async,
+        clippy::unused_async_trait_impl,
+        reason = "it is released as an async method"
+    )]
     pub async fn get(
         &self,
         url: &str,

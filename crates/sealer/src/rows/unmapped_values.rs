@@ -161,8 +161,7 @@ impl MappedPaths {
         for (index, table) in plan.tables.iter().enumerate() {
             table.stored_paths().for_each(|path| root.add(path, TableSet::default().with(index)));
         }
-        let whole_tables_of =
-            |key: &String| root.find(key, &mut 0).map(|node| node.whole_tables).unwrap_or_default();
+        let whole_tables_of = |key: &String| root.find(key, &mut 0).map_or_default(|node| node.whole_tables);
         MappedPaths { whole_tables: keys.named().iter().map(whole_tables_of).collect(), root }
     }
 

@@ -64,8 +64,7 @@ fn handle_locally(
         ("/readyz", None) => {
             let reason = bucket_error
                 .map(|error| if may_monitor { error } else { "requests to the bucket are failing" });
-            let warning =
-                reason.map(|reason| format!("[!] {STANDBY_FAILING}: {reason}\n")).unwrap_or_default();
+            let warning = reason.map_or_default(|reason| format!("[!] {STANDBY_FAILING}: {reason}\n"));
             text("text/plain", format!("[+] standing by\n{warning}ready\n"))
         }
         ("/readyz", Some(reason)) => {

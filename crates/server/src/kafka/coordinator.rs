@@ -253,7 +253,7 @@ pub(super) async fn load_groups(broker: &Arc<Broker>) {
         for GroupFile { name, patterns, group, consumer_group } in
             broker.streams.stored_members().iter().flat_map(|bytes| serde_json::from_slice(bytes))
         {
-            let classic = group.map(|group| Group::from_stored(&name, group, now)).unwrap_or_default();
+            let classic = group.map_or_default(|group| Group::from_stored(&name, group, now));
             let mut consumer = consumer_group.unwrap_or_default();
             consumer.resume(now);
             let mut entry = ActiveGroup {

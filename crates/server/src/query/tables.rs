@@ -163,13 +163,7 @@ impl QueryTables {
             }
             EngineRequest::RecordedColumns(namespace, name) => {
                 let key = self.key_of(namespace, &name);
-                json(
-                    &self
-                        .descriptions
-                        .as_ref()
-                        .map(|descriptions| descriptions.recorded(&key))
-                        .unwrap_or_default(),
-                )
+                json(&self.descriptions.as_ref().map_or_default(|descriptions| descriptions.recorded(&key)))
             }
         };
         Ok(bytes.into())

@@ -123,7 +123,7 @@ impl IcebergRest {
             }
         };
 
-        let text = body.map(|body| body.to_string()).unwrap_or_default();
+        let text = body.map_or_default(|body| body.to_string());
         let (status, text) = match reserve_for(&self.memory, text.into()) {
             Ok(text) => (status, text),
             Err(busy) => {
@@ -170,7 +170,7 @@ impl IcebergRest {
                 let message = "the request body was not received within 10 seconds".to_owned();
                 return Err(IcebergError(StatusCode::BAD_REQUEST, "BadRequestException", message));
             };
-            let form = form.map(Collected::to_bytes).unwrap_or_default();
+            let form = form.map_or_default(Collected::to_bytes);
             return Ok((self.issue_token(&head.headers, &form)?, None));
         }
         if !matches!(head.method, Method::GET | Method::HEAD) {
@@ -364,7 +364,7 @@ impl IcebergRest {
         let pair = pair.as_deref().and_then(|pair| pair.split_once(':'));
         let fields: HashMap<String, String> =
             url::form_urlencoded::parse(form).map(|(name, value)| (name.into(), value.into())).collect();
-        let field = |name: &str| fields.get(name).map(String::as_str).unwrap_or_default();
+        let field = |name: &str| fields.get(name).map_or_default(String::as_str);
         let (key, secret) = pair.unwrap_or((field("client_id"), field("client_secret")));
         let token = match &self.keys {
             Some(keys) => keys.secrets.issue_token(key, secret).ok_or_else(not_authorized)?,

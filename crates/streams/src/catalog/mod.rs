@@ -397,7 +397,7 @@ impl Catalog {
 
     /// Returns health conditions for sealed datasets that could not be loaded or have missing files. Does not block.
     pub fn health(&self) -> Vec<Condition> {
-        let remote_failures = self.0.store.as_ref().map(SharedStore::failures).unwrap_or_default();
+        let remote_failures = self.0.store.as_ref().map_or_default(SharedStore::failures);
         let state = locked(&self.0.state);
         let unreadable = state.buckets.iter().flat_map(|bucket| {
             let reasons = locked(&bucket.last_search).unreadable.clone();

@@ -145,7 +145,7 @@ impl EntryWriter {
         let started_at = self.shared.clock.monotonic();
         self.shared.store.put(ObjectName::Entry(self.next_position()), &pending.bytes)?;
         let mut image = locked(&self.shared.image);
-        self.last_edits = self.pending.take().map(|written| written.edits).unwrap_or_default();
+        self.last_edits = self.pending.take().map_or_default(|written| written.edits);
         for edit in &self.last_edits {
             image.apply(edit.clone());
         }

@@ -190,8 +190,7 @@ impl Image {
                     log.files.remove(&number);
                 }
                 for (number, file) in grown {
-                    let mut extents =
-                        log.files.remove(&number).map(|existing| existing.extents).unwrap_or_default();
+                    let mut extents = log.files.remove(&number).map_or_default(|existing| existing.extents);
                     extents.extend(file.extents);
                     log.files.insert(number, DataFile { extents, grows_at: None, ..file });
                 }

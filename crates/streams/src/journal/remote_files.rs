@@ -52,7 +52,7 @@ impl RemoteFiles {
         let store = JournalStore::new(store, namespace, 1)?;
         let listing = store.list()?;
         let journal = load(&store, &listing, listing.base_claim() + 1)?;
-        let image = journal.map(|journal| journal.image).unwrap_or_default();
+        let image = journal.map_or_default(|journal| journal.image);
         Ok(RemoteFiles::new(store, Arc::new(Mutex::new(image))))
     }
 

@@ -220,7 +220,7 @@ impl StreamsDir {
     }
 
     pub(crate) fn take_dirty(&self) -> DirtySet {
-        locked(&self.dirty).as_mut().map(std::mem::take).unwrap_or_default()
+        locked(&self.dirty).as_mut().map_or_default(std::mem::take)
     }
 
     /// Schedules the files of `scope` for replication by the journal, and returns `result`, the outcome of a write to

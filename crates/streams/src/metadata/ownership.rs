@@ -301,8 +301,7 @@ impl Ownership {
         self.dir.save_identity(&identity)?;
         state.identity = identity;
 
-        let dropped =
-            previous.claim.map(|previous| claim.protections_dropped_since(&previous)).unwrap_or_default();
+        let dropped = previous.claim.map_or_default(|previous| claim.protections_dropped_since(&previous));
         if !dropped.is_empty() {
             tracing::warn!(
                 "the last owner of this namespace had {}, and this server does not: restart it with the same options, unless that is intended",

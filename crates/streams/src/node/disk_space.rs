@@ -85,7 +85,7 @@ impl DiskSpace {
     fn try_reserve_leaving(&self, bytes: usize, left: i64) -> bool {
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
         let subtract = |available: i64| available.checked_sub(bytes).filter(|rest| *rest >= left);
-        self.available.fetch_update(Ordering::Relaxed, Ordering::Relaxed, subtract).is_ok()
+        self.available.try_update(Ordering::Relaxed, Ordering::Relaxed, subtract).is_ok()
     }
 
     /// Returns whether space is low enough that sealed records should be trimmed from the logs early.

@@ -82,7 +82,7 @@ impl Output {
         let end = self.log.opened()?.reader.next_id();
         let (tables, log) = self.tables()?;
 
-        let opened = self.log.last_opened().as_ref().map(Arc::downgrade).unwrap_or_default();
+        let opened = self.log.last_opened().as_ref().map_or_default(Arc::downgrade);
         sealer.take_if(|old| {
             !Arc::ptr_eq(&old.tables, &tables) || !old.opened.ptr_eq(&opened) || old.sealing != sealing
         });

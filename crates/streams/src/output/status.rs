@@ -210,11 +210,8 @@ impl OutputStatus {
 
         if self.rejected_at.is_some_and(|at| now.saturating_sub(at) < REJECTION_CONDITION_TTL) {
             let records = counted(self.rejected.unwrap_or(0), "record");
-            let example = self
-                .rejection_reason
-                .as_ref()
-                .map(|reason| format!(", such as {reason}"))
-                .unwrap_or_default();
+            let example =
+                self.rejection_reason.as_ref().map_or_default(|reason| format!(", such as {reason}"));
             conditions.push(
                 ConditionKind::RecordsRejected
                     .with_message(format!("{records} of {dataset} matched no table{example}")),

@@ -86,7 +86,7 @@ impl Streams {
 
     /// Returns the membership states that [`StoreMembers`](crate::StoreMembers) has stored, skipping unreadable ones.
     pub fn stored_members(&self) -> Vec<Vec<u8>> {
-        self.node().map(|node| node.dir.members()).unwrap_or_default()
+        self.node().map_or_default(|node| node.dir.members())
     }
 
     /// Removes a group and its offsets. Returns whether the group existed.

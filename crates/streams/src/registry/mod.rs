@@ -381,7 +381,7 @@ impl Streams {
 
     /// Returns the default log retention.
     pub fn default_log_retention(&self) -> Vec<LogRetention> {
-        self.0.node.get().map(|node| node.defaults().log_retention.clone()).unwrap_or_default()
+        self.0.node.get().map_or_default(|node| node.defaults().log_retention.clone())
     }
 
     /// Returns the settings that a new stream with this name would have. Does not block.

@@ -138,8 +138,7 @@ impl NamedStream {
         let has_records = table.is_some();
         let empty = Shape::empty();
         let shape = table.as_ref().and_then(Dataset::shape).unwrap_or(&empty);
-        let promotions =
-            |requested: &[Pin]| schema.map(|_| shape.promotions(requested, pins)).unwrap_or_default();
+        let promotions = |requested: &[Pin]| schema.map_or_default(|_| shape.promotions(requested, pins));
 
         // As before any rewrite, sealing preserves the field ids that engines have seen.
         let has_chunks = table.as_ref().is_some_and(|table| !table.shared_chunks().is_empty());

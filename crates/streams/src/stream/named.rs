@@ -273,7 +273,7 @@ impl NamedState {
                 );
             }
             let deletions = stored.metadata.as_ref().filter(|stored| stored.id == merged.id);
-            let deletions = deletions.map(|stored| stored.deletions.clone()).unwrap_or_default();
+            let deletions = deletions.map_or_default(|stored| stored.deletions.clone());
             // The directory is older than an erasure by an earlier version, so its log may have the erased values.
             if merged.erased_upto > local.erased_upto.max(deletions.listed_upto) {
                 self.erasures.add(ErasureRequest::purge(merged.erased_upto, 0))?;

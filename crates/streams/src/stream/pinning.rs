@@ -97,7 +97,7 @@ impl NamedStream {
     /// Returns the requested pins and those of the table. A pin that is in both occurs twice.
     fn known_pins(&self, table: &Dataset) -> Vec<Pin> {
         let mut pins = self.state.metadata().pins();
-        pins.extend_from_slice(table.shape().map(Shape::pins).unwrap_or_default());
+        pins.extend_from_slice(table.shape().map_or_default(Shape::pins));
         pins
     }
 
@@ -324,7 +324,7 @@ impl NamedStream {
         let state = &self.state;
         state.merge_with_store()?;
         let schema = if state.metadata().pins().is_empty() { None } else { self.sealed_schema()? };
-        Ok(schema.map(|schema| self.pins_missing_in(&schema)).unwrap_or_default())
+        Ok(schema.map_or_default(|schema| self.pins_missing_in(&schema)))
     }
 
     pub(super) fn sealed_schema(&self) -> Result<Option<Shape>, Error> {

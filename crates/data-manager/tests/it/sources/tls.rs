@@ -87,6 +87,10 @@ fn serve_once(certificate: &str) -> Url {
         Url::parse(&format!("https://{}/a", listener.local_addr().expect("it is bound"))).expect("a URL");
     let chain = vec![CertificateDer::from_pem_slice(certificate.as_bytes()).expect("a certificate")];
     let key = PrivateKeyDer::from_pem_slice(KEY.as_bytes()).expect("a key");
+    #[expect(
+        deprecated,
+        reason = "`ring` lacks post-quantum key exchange, but `aws-lc` is a far larger build"
+    )]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

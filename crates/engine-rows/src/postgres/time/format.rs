@@ -113,7 +113,7 @@ impl Parts {
             "MON" => month.get(..3)?,
             "DY" => day.get(..3)?,
             "AD" | "BC" => "AD",
-            "TZ" => &self.instant.map(|(instant, zone)| zone.abbreviation_at(instant)).unwrap_or_default(),
+            "TZ" => &self.instant.map_or_default(|(instant, zone)| zone.abbreviation_at(instant)),
             "OF" if field.is_padded => &format_offset(offset),
             "TZH" => &format_offset(offset).chars().take("+00".len()).collect::<String>(),
             "TZM" => &format!("{:02}", offset.abs() % 3600 / 60),

@@ -171,7 +171,7 @@ impl Overloaded {
     fn closest(&self, arguments: &[DataType]) -> Option<(u32, &'static Overload)> {
         let distance = |overload: &'static Overload| {
             let distances = overload.0.iter().zip(arguments).map(|(kind, argument)| kind.distance(argument));
-            Some((distances.sum::<Option<u32>>()?, overload)).filter(|_| overload.0.len() == arguments.len())
+            (overload.0.len() == arguments.len()).then_some((distances.sum::<Option<u32>>()?, overload))
         };
         self.overloads.iter().filter_map(distance).min_by_key(|(distance, _)| *distance)
     }
@@ -210,8 +210,7 @@ impl Overloaded {
     ) -> Result<ArrayRef> {
         let Overload(parameters, _, kernel) = overload;
         let kind = parameters.iter().copied().find(|kind| *kind <= Kind::Time).unwrap_or(Kind::Interval);
-        let session_name =
-            into.config.execution.time_zone.as_ref().map(ConfigTimeZone::as_str).unwrap_or_default();
+        let session_name = into.config.execution.time_zone.as_ref().map_or_default(ConfigTimeZone::as_str);
         let mut call = Call {
             settings: Vec::new(),
             columns: Vec::new(),

@@ -129,7 +129,7 @@ fn stream_lines(report: &StreamsReport) -> [(&'static str, String); 3] {
         0 => String::new(),
         pending => format!(", and {} waiting for deletion", show_bytes(pending)),
     };
-    let free = report.free_bytes.map(|free| format!(": {} free", show_bytes(free))).unwrap_or_default();
+    let free = report.free_bytes.map_or_default(|free| format!(": {} free", show_bytes(free)));
     let journal = report.journal_behind_ms.map(|behind| {
         let waits = if report.waits_for_bucket {
             "acknowledgments wait for it"

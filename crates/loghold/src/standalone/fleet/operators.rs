@@ -49,7 +49,7 @@ pub(super) fn copies(
     };
     let rows: Vec<ReplicationRuleReport> = rules.into_iter().map(report).collect();
     print_rows(settings.format, &["DATASET", "FROM", "BEFORE", "COPIES"], &rows, |row| {
-        let before = row.before_block.map(|block| block.to_string()).unwrap_or_default();
+        let before = row.before_block.map_or_default(|block| block.to_string());
         let dataset = row.dataset.clone().unwrap_or_else(|| "all".to_owned());
         vec![dataset, row.first_block.to_string(), before, row.copies.to_string()]
     })

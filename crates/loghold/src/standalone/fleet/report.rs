@@ -50,7 +50,7 @@ pub(super) fn status(meeting: &Meeting, settings: &Settings) -> CommandResult<Ex
             row.chunks.to_string(),
             row.chunks_missing.to_string(),
             show_bytes(row.stored_bytes),
-            row.free_bytes.map(show_bytes).unwrap_or_default(),
+            row.free_bytes.map_or_default(show_bytes),
             row.plan.to_string(),
             text(&row.rack),
             text(&row.address),
@@ -159,7 +159,7 @@ fn worker_roles(arguments: &BlockArguments, settings: &Settings) -> CommandResul
                 is_silent: status.is_none_or(|status| view.is_silent(status)),
                 address: status.and_then(|status| status.heartbeat.address.clone()),
                 path: format!("{}/{}", store.url, chunk.path),
-                conditions: status.map(|status| view.conditions(&status.heartbeat)).unwrap_or_default(),
+                conditions: status.map_or_default(|status| view.conditions(&status.heartbeat)),
             }
         };
         return Ok(view.plan.workers.iter().zip(&shares).map(role).collect());

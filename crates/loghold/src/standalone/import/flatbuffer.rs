@@ -108,7 +108,7 @@ impl<'a> Vector<'a> {
     /// Returns the elements of a vector of `u16`.
     pub(crate) fn iter_u16(&self) -> impl Iterator<Item = u16> + 'a {
         let bytes = self.buffer.get(self.at..self.at + 2 * self.len).unwrap_or_default();
-        bytes.chunks_exact(2).filter_map(|pair| pair.try_into().ok()).map(u16::from_le_bytes)
+        bytes.as_chunks().0.iter().copied().map(u16::from_le_bytes)
     }
 }
 

@@ -111,7 +111,7 @@ pub(super) fn run(
     ensure_same_parameters(context, &arguments)?;
 
     let durability = arguments.durability.to_possible_value();
-    let durability = durability.as_ref().map(PossibleValue::get_name).unwrap_or_default();
+    let durability = durability.as_ref().map_or_default(PossibleValue::get_name);
     let query = format!("type={}&durability={durability}", arguments.type_no);
 
     let buffer = Arc::new(InputBuffer::default());

@@ -329,7 +329,7 @@ async fn ensure_sync_always(monitor: &str) -> Result<(), Error> {
         .map_err(|_| Error::Transient(format!("{address} does not respond")))?;
     let response = response.map_err(|error| Error::Transient(format!("{address}: {error}")))?;
 
-    let body = response.split_once("\r\n\r\n").map(|(_, body)| body).unwrap_or_default();
+    let body = response.split_once("\r\n\r\n").map_or_default(|(_, body)| body);
     let status: Value = serde_json::from_str(body).map_err(|_| {
         Error::Unsafe(format!("{address} is not the monitoring address of a NATS server with JetStream"))
     })?;

@@ -185,6 +185,6 @@ fn parse_row(mut body: &[u8]) -> Vec<String> {
 fn format_error(body: &[u8]) -> String {
     let fields = str::from_utf8(body).unwrap();
     let field = |tag| fields.split('\0').find_map(|field| field.strip_prefix(tag));
-    let hint = field('H').map(|hint| format!("; hint: {hint}")).unwrap_or_default();
+    let hint = field('H').map_or_default(|hint| format!("; hint: {hint}"));
     format!("{} {}{hint}", field('C').unwrap(), field('M').unwrap())
 }

@@ -65,7 +65,7 @@ impl ProxyState {
         while let Ok(len @ 1..) = from.read(&mut buffer) {
             let used = if is_request { len as u64 } else { 0 };
             let take = |left: u64| Some(left.saturating_sub(used));
-            let left = self.bytes_left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, take).unwrap();
+            let left = self.bytes_left.try_update(Ordering::SeqCst, Ordering::SeqCst, take).unwrap();
             if (left > 0 || (is_request && self.completes_request)) && to.write_all(&buffer[..len]).is_err() {
                 break;
             }

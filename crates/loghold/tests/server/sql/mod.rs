@@ -106,8 +106,8 @@ pub(crate) fn run_setup_statement(server: &TestServer, statement: &str) -> bool 
 }
 
 fn format_error(problem: &Value) -> String {
-    let position = problem.get("place").map(|place| format!(" {place}")).unwrap_or_default();
-    let hint = problem["hint"].as_str().map(|hint| format!("; hint: {hint}")).unwrap_or_default();
+    let position = problem.get("place").map_or_default(|place| format!(" {place}"));
+    let hint = problem["hint"].as_str().map_or_default(|hint| format!("; hint: {hint}"));
     format!("{}{position} {}{hint}", problem["status"], text(&problem["detail"]))
 }
 

@@ -218,7 +218,7 @@ fn a_wide_row_group_has_more_rows_than_its_buffer_could_hold_uncompressed() {
     let has_dictionary = |column: usize| group.column(column).dictionary_page_offset().is_some();
     assert!(has_dictionary(3) && !has_dictionary(kinds.num_columns()));
     let batches: Vec<RecordBatch> = reader("wide", file).unwrap().map(Result::unwrap).collect();
-    assert!(concat_batches(&rows.schema(), &batches).unwrap().columns() == rows.columns());
+    assert_eq!(concat_batches(&rows.schema(), &batches).unwrap().columns(), rows.columns());
 }
 
 #[test]

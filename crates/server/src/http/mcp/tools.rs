@@ -80,7 +80,7 @@ struct Output<T> {
 
 pub(super) fn list() -> Value {
     let tool = |name: &str, title: &str, description: &str, properties: Value| {
-        let required: Vec<_> = properties.as_object().map(|all| all.keys().collect()).unwrap_or_default();
+        let required: Vec<_> = properties.as_object().map_or_default(|all| all.keys().collect());
         json!({
             "name": name,
             "title": title,

@@ -62,8 +62,8 @@ fn settings() -> String {
     let text = |arg: &Arg| {
         let default =
             arg.get_default_values().iter().map(|value| value.to_string_lossy()).collect::<Vec<_>>();
-        let variable = arg.get_env().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-        let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
+        let variable = arg.get_env().map_or_default(|name| name.to_string_lossy().into_owned());
+        let help = arg.get_help().map_or_default(ToString::to_string);
         let stream_default = STREAM_DEFAULTS.iter().find(|(name, _)| Some(*name) == arg.get_long());
         let default = if arg.get_action().takes_values() { default.join(", ") } else { String::new() };
         let default = stream_default.map_or(default, |(_, value)| (*value).to_owned());

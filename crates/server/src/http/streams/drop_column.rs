@@ -49,7 +49,7 @@ pub(crate) async fn drop_column(
     let purges_log = is_on(purge_log.as_ref());
     // With a mistyped name, the consumers would lose their records for nothing.
     let is_pinned = || {
-        let applied = table.shape().map(Shape::pins).unwrap_or_default();
+        let applied = table.shape().map_or_default(Shape::pins);
         stream.requested_pins().iter().chain(applied).any(|known| pin.drops(known) && !known.is_auto())
     };
     if purges_log && !effect.has_column && !is_pinned() {
@@ -78,12 +78,12 @@ pub(crate) async fn drop_column(
         dropped: path,
         had_column: effect.has_column,
         old_values: effect.old_values,
-        log_keeps: keep.map(|view| view.value).unwrap_or_default(),
+        log_keeps: keep.map_or_default(|view| view.value),
         purges_log,
         // The grace begins with the next epoch, which is at most one grace away.
         files_stay_ms: milliseconds(settings.maintenance.grace.saturating_mul(2)),
         beyond_reach: effect.unreached.into_iter().chain(BEYOND_REACH.map(str::to_owned)).collect(),
-        notes: table.shape().map(|schema| schema_notes(schema, &name)).unwrap_or_default(),
+        notes: table.shape().map_or_default(|schema| schema_notes(schema, &name)),
         affected,
     }))
 }

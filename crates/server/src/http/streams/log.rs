@@ -327,7 +327,7 @@ impl LogAppendParams {
     fn build(self, form: BodyFormat, body: Bytes, key: Option<String>) -> Append {
         Append {
             type_no: self.type_no.map_or(0, |type_no| type_no.0),
-            level: self.durability.map(|level| level.0).unwrap_or_default().into(),
+            level: self.durability.map_or_default(|level| level.0).into(),
             expected_last: self.behind.map(|behind| behind.0),
             format: form,
             key,

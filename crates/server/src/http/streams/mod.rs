@@ -286,7 +286,7 @@ fn describe(
 ) -> Result<Json<StreamReport>, Problem> {
     let info = stream.info();
     let schema = table.as_ref().ok().and_then(|table| table.shape());
-    let columns = schema.map(Shape::columns).unwrap_or_default();
+    let columns = schema.map_or_default(Shape::columns);
 
     let mut notes = Vec::new();
     if let Err(error) = table {
@@ -331,7 +331,7 @@ pub(crate) async fn pin(
     PinParams { column, kind }: PinParams,
 ) -> Result<Json<StreamReport>, Problem> {
     let name = stream_name(&call);
-    let stored = call.api.streams().get(name).map(|stream| stream.requested_pins()).unwrap_or_default();
+    let stored = call.api.streams().get(name).map_or_default(|stream| stream.requested_pins());
     let pin = Pin::newest(&column, &kind, &stored).map_err(Problem::invalid)?;
     let readers = Readers::of(&call);
     let affected = readers.affected_by(&pin).await;

@@ -109,7 +109,7 @@ impl Group {
 
     /// Builds a member's `JoinGroup` response for the current generation. Only the leader gets the member list.
     pub(super) fn join_response(&self, member_id: &str) -> JoinGroupResponse {
-        let leader = self.members.first().map(MemberState::id).unwrap_or_default();
+        let leader = self.members.first().map_or_default(MemberState::id);
         let describe = |state: &MemberState| JoinGroupMember {
             id: state.id().to_owned(),
             instance_id: state.instance_id().map(str::to_owned),

@@ -66,7 +66,7 @@ impl NamedStream {
     /// ended a few records later than it was asked to.
     pub(crate) fn adopt_drops_of(&self, schema: Option<&Shape>) -> Result<(), Error> {
         let state = &self.state;
-        for range in schema.map(Shape::past_drops).unwrap_or_default() {
+        for range in schema.map_or_default(Shape::past_drops) {
             if !state.deletions().drops.iter().any(|known| known.range.covers(range)) {
                 let at_ms = state.metadata().auto_since_ms(&range.path()).unwrap_or(0);
                 state.add_stored_drop(EndedDrop { at_ms, is_from_schema: true, range: range.clone() })?;

@@ -52,7 +52,7 @@ impl DivergedSources {
 
     fn source_of(&self, id: TransId) -> Option<(SourceKey, u64)> {
         let span = self.spans.get(self.spans.partition_point(|span| span.last < id))?;
-        Some((span.key, span.number_of(id)?)).filter(|_| !self.forked.contains(&span.key))
+        (!self.forked.contains(&span.key)).then_some((span.key, span.number_of(id)?))
     }
 
     /// Finds the records that a load has sent to `log` too, after the record `since`. A new file that has grown in between

@@ -16,8 +16,7 @@ impl NamedStream {
         // No rollback may come between reading the offsets and storing them, and no other deletion.
         let _guards = self.lock_all_commits();
         let topic = self.topic()?;
-        let mut offsets =
-            topic.start_offsets.as_ref().map(|starts| starts.offsets.clone()).unwrap_or_default();
+        let mut offsets = topic.start_offsets.as_ref().map_or_default(|starts| starts.offsets.clone());
         let mut has_moved = false;
         let mut delete = |&(partition, before): &(u32, Option<u64>)| {
             let range = topic.offsets(partition);

@@ -148,7 +148,7 @@ impl NamedStream {
         let _guard = self.lock_commits(&consumer);
         let topic = self.topic()?;
         let previous = self.load_group(&topic, &consumer)?;
-        let mut stored = previous.as_ref().map(|group| group.stored.clone()).unwrap_or_default();
+        let mut stored = previous.as_ref().map_or_default(|group| group.stored.clone());
         let outcomes =
             commits.into_iter().map(|commit| self.apply_commit(&topic, &mut stored, commit)).collect();
         let committed = GroupCommitted {

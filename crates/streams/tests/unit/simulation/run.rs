@@ -265,8 +265,7 @@ impl Run {
                 .block_on(stream.snapshot())
                 .unwrap()
                 .shape()
-                .map(sealer::Shape::columns)
-                .unwrap_or_default();
+                .map_or_default(sealer::Shape::columns);
             let kind =
                 columns.into_iter().find(|column| column.path == "zip").map(|column| column.kind.to_string());
             assert!(

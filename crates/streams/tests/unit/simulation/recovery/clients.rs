@@ -96,7 +96,7 @@ impl Run {
             }
             return self.send(client, request);
         }
-        self.pick(&recognized).map(|(client, request)| self.send(client, request)).unwrap_or_default()
+        self.pick(&recognized).map_or_default(|(client, request)| self.send(client, request))
     }
 
     /// Keys are only in logs, and only the journal carries them to another directory.
@@ -173,6 +173,6 @@ fn lines(uids: &[u64], key: String) -> Append {
 }
 
 fn value(uid: u64, scale: Option<usize>) -> String {
-    let fee = scale.map(|scale| format!(r#","fee":{}"#, fee(scale))).unwrap_or_default();
+    let fee = scale.map_or_default(|scale| format!(r#","fee":{}"#, fee(scale)));
     format!(r#"{{"uid":{uid},"secret":"hush"{fee}}}"#)
 }
