@@ -114,7 +114,11 @@ async fn a_small_object_is_downloaded_once_whatever_begins_meanwhile() {
             tokio::time::sleep(Duration::from_millis(300)).await;
             begun.bytes().await.unwrap().len()
         };
-        let other = async { fixture.store.get_opts(&location, second.clone()).await?.bytes().await };
+        // `bytes` would fail for a `HEAD` request, whose response has a range but no body.
+        let other = async {
+            let response = fixture.store.get_opts(&location, second.clone()).await?;
+            object_store::collect_bytes(response.into_stream(), None).await
+        };
         let (first, other) = tokio::join!(first, other);
         assert!(first == LEN && other.unwrap().iter().all(|byte| *byte == 7));
         assert_eq!(fixture.cache.counters().source_bytes, LEN as u64, "{second:?}");
