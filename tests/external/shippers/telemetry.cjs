@@ -1,7 +1,6 @@
 // The program of `telemetry.py`, with OpenTelemetry's SDK for Node.js. The environment chooses its exporters.
 
-const { metrics, trace, SpanKind, SpanStatusCode } = require("@opentelemetry/api");
-const { logs } = require("@opentelemetry/api-logs");
+const { logs, metrics, trace, SpanKind, SpanStatusCode } = require("@opentelemetry/api");
 const { NodeSDK } = require("@opentelemetry/sdk-node");
 
 const sdk = new NodeSDK({ autoDetectResources: true });

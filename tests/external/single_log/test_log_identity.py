@@ -146,8 +146,14 @@ def test_a_mount_that_goes_away_is_an_error_for_who_asks_and_ends_nobody(binary,
 def test_commits_of_one_consumer_at_the_same_time_are_all_taken(serve, log):
     _, operator = serve()
     log.append(lines(1, 60))
+
+    def commit(first):
+        for position in range(first, 61, 8):
+            operator.ask(f"/v1/log/consumers/a?position={position}", method="PUT")
+
     with concurrent.futures.ThreadPoolExecutor(8) as pool:
-        list(pool.map(lambda id: operator.ask(f"/v1/log/consumers/a?position={id}", method="PUT"), range(1, 61)))
+        list(pool.map(commit, range(1, 9)))
+    # The last commit of some thread wins, however long that thread was delayed.
     assert log.consumers()["a"]["position"] >= 53
 
 
