@@ -1,6 +1,6 @@
 """Measures `POST /v1/query`: five analytical queries and the search for one trace beside embedded ClickHouse, the newest rows
-of a large table beside those of a small one, how soon an appended record is a row, a dashboard's panels at once, and beside
-DuckDB everyday queries, those of analysts, and queries that spill. Four workloads (clicks, social, dashboard and search) run
+of a large table beside those of a small one, how soon an appended record is a row, appends beside queries, a dashboard's panels at once,
+and beside DuckDB everyday queries, those of analysts, and queries that spill. Four workloads (clicks, social, dashboard and search) run
 beside both, each with a table of its own, and so do ClickBench's queries from a copy of its repository."""
 
 import argparse
@@ -13,8 +13,10 @@ import pathlib
 import random
 import statistics
 import tempfile
+import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 
 import query_analysts
 import query_chart
@@ -38,6 +40,11 @@ from streams import BATCH, RECORDS_A_SECOND, SEAL_AFTER, Daemon, daemon, times_t
 
 SMALL = 1_000_000
 WORKLOADS = {"clicks": query_clicks.WORKLOAD, "social": query_social.WORKLOAD, "dashboard": query_dashboard.WORKLOAD, "search": query_search.WORKLOAD}
+# One runs out of time, and the other out of memory.
+EXHAUSTING = [
+    "SELECT count(*) FROM range(1000000000000) t(n) WHERE n % 7 = 9",
+    "SELECT repeat('x', 1000) || n AS text FROM range(100000000) t(n) ORDER BY text",
+]
 CREATED = "kind = 'change' AND change.operation = 'create'"
 POSTS = f"FROM social WHERE {CREATED} AND change.collection = 'social.feed.post' GROUP BY author"
 # Both engines understand these as they are.
@@ -204,6 +211,34 @@ def freshness(binary: str) -> None:
     print(f"append to row at {RECORDS_A_SECOND:,} records a second: {took}", flush=True)
 
 
+def appends(binary: str, rounds: int) -> None:
+    with daemon(binary, "--query-time", "2s", "--query-memory", "512MiB") as served:
+        done = threading.Event()
+
+        def p99() -> float:
+            times = [milliseconds(ask, served.api, "POST", "/v1/streams/t/records", b'{"n":1}') for _ in range(2000)]
+            return statistics.quantiles(times, n=100)[98]
+
+        def exhaust(sql: str) -> None:
+            while not done.is_set():
+                with contextlib.closing(served.again()) as asking:
+                    asking.api.request("POST", "/v1/query", sql.encode())
+                    assert asking.api.getresponse().status in (422, 504)
+
+        alone, beside = [], []
+        for _ in range(rounds):
+            alone.append(p99())
+            done.clear()
+            with ThreadPoolExecutor() as threads:
+                queries = threads.map(exhaust, EXHAUSTING)
+                try:
+                    beside.append(p99())
+                finally:
+                    done.set()
+                list(queries)
+    report("p99 of an append beside queries that exhaust memory and time", beside, "an idle server", alone, 2)
+
+
 def everyday(bench: Bench, count: int) -> None:
     folder = bench.prepared("everyday", query_everyday.LOGS, count)
     with bench.served(f"{folder.name}/data") as served:
@@ -244,7 +279,7 @@ def beside_peers(bench: Bench, name: str, workload: Workload, scale: float, mean
 
 
 def main() -> None:
-    cases = ["five", "newest", "trace", "freshness", "everyday", "analysts", "panels", "spill", "clickbench", *WORKLOADS]
+    cases = ["five", "newest", "trace", "freshness", "appends", "everyday", "analysts", "panels", "spill", "clickbench", *WORKLOADS]
     parser = argparse.ArgumentParser(prog="cargo xtask bench query", description=__doc__)
     parser.add_argument("--loghold", required=True, help=argparse.SUPPRESS)
     parser.add_argument("--rounds", type=int, default=21)
@@ -271,6 +306,7 @@ def main() -> None:
             "newest": lambda: newest(bench, given.rows),
             "trace": lambda: trace(bench, given.spans),
             "freshness": lambda: freshness(given.loghold),
+            "appends": lambda: appends(given.loghold, given.rounds),
             "everyday": lambda: everyday(bench, given.everyday_events),
             "analysts": lambda: analysts(bench, given.analyst_events),
             "panels": lambda: panels(bench, given.events),
