@@ -114,8 +114,16 @@ def judge(own: list[Row] | Outcome, query: Phrase, reference: Reference, expects
         is_missed = expects_errors and isinstance(expected, EvaluationError)
         return Outcome(Verdict.MISSED_ERROR if is_missed else Verdict.NO_REFERENCE, str(expected))
     if detail := mismatch(own, expected, query.is_sorted()):
-        return Outcome(Verdict.DIFFERENT, detail)
+        # The rewrite for one difference can change the types that another one depends on.
+        listed = [difference for difference in listed if explains_alone(difference, own, query, reference)]
+        if not listed:
+            return Outcome(Verdict.DIFFERENT, detail)
     return Outcome(Verdict.LISTED, ", ".join(difference.subject for difference in listed))
+
+
+def explains_alone(difference: Difference, own: list[Row], query: Phrase, reference: Reference) -> bool:
+    expected = run_reference(query.transform(difference.adapt).sql(difference.rewrites), reference)
+    return not isinstance(expected, Exception) and not mismatch(own, expected, query.is_sorted())
 
 
 def run_reference(sql: str, reference: Reference) -> list[Row] | InvalidQuery | EvaluationError:

@@ -217,6 +217,11 @@ DIFFERENCES = [
             for name, operator in (("greatest", ">"), ("least", "<"))
         },
     ),
+    Difference(
+        "adding an interval",
+        "SELECT TIMESTAMPTZ '2026-01-31 00:00:00Z' + (INTERVAL 1 MONTH - INTERVAL 24 HOUR)",
+        {f"(<instant> {sign} <interval>)": f"($1::TIMESTAMP {sign} $2)::TIMESTAMPTZ" for sign in "+-"},
+    ),
     Difference("an interval as a group key", "SELECT (SELECT INTERVAL 40 DAY), count(*) FROM t GROUP BY 1", adapt=with_plain_interval_keys),
     Difference("percentiles", "SELECT median(n::DECIMAL(38, 2)) FROM (VALUES (-1.5), (-0.01)) t(n)", adapt=with_own_percentiles),
     Difference("`avg` of timestamp differences", "SELECT avg(to_timestamp(n) - to_timestamp(0)) FROM (VALUES (0), (1), (1)) t(n)"),
