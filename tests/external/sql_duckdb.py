@@ -220,7 +220,13 @@ DIFFERENCES = [
     Difference(
         "adding an interval",
         "SELECT TIMESTAMPTZ '2026-01-31 00:00:00Z' + (INTERVAL 1 MONTH - INTERVAL 24 HOUR)",
-        {f"(<instant> {sign} <interval>)": f"($1::TIMESTAMP {sign} $2)::TIMESTAMPTZ" for sign in "+-"},
+        {
+            "(<instant> + <interval>)": "($1::TIMESTAMP + $2)::TIMESTAMPTZ",
+            "(<instant> - <interval>)": "($1::TIMESTAMP - $2)::TIMESTAMPTZ",
+            "SELECT <instant>::DATE, max(extract(<date_field> FROM <instant>)), min(<timestamp> + <interval>) FROM <source> GROUP BY 1": (
+                "SELECT $1::DATE, max(extract($2 FROM $3)), min($4::TIMESTAMP + $5) FROM $6 GROUP BY 1"
+            ),
+        },
     ),
     Difference("an interval as a group key", "SELECT (SELECT INTERVAL 40 DAY), count(*) FROM t GROUP BY 1", adapt=with_plain_interval_keys),
     Difference("percentiles", "SELECT median(n::DECIMAL(38, 2)) FROM (VALUES (-1.5), (-0.01)) t(n)", adapt=with_own_percentiles),
