@@ -330,7 +330,7 @@ pub(super) const TABLE: &[Prerequisite] = &[
         what: "s3s-fs",
         gate: Gate::Stores,
         probe: Probe::Succeeds(&["s3s-fs", "--version"]),
-        install: Install::Cargo { name: "s3s-fs", version: "0.17.0", options: &["--features", "binary"] },
+        install: Install::Cargo { name: "s3s-fs", version: "0.14.1", options: &["--features", "binary"] },
     },
     Prerequisite {
         what: "garage",
