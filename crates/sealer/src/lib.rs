@@ -110,6 +110,7 @@ pub use maintain::limits::last_bounds;
 pub use maintain::loss::{Loss, accept_loss};
 pub use maintain::numbers::{first_in_step, skip_lost_numbers};
 pub use maintain::repair::Mender;
+pub use maintain::repair_marker::RepairMarker;
 pub use maintain::retention_clock::accept_clock;
 pub use plan::upkeep::{Expiry, Upkeep};
 pub use plan::{

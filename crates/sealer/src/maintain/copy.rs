@@ -41,8 +41,8 @@ pub fn copy_table(from: &Store, to: &Store) -> Result<(ManifestChain, Option<Err
         copied_paths
             .filter(|path| !needed_paths.contains(path.as_str()))
             .try_for_each(|path| to.place().remove_folder(&path))?;
-        // Copy the state of retention: its clock, and its limits for merged chunks.
-        for name in ["clock", "limits"].map(|note| format!("{FOLDER}/{note}.json")) {
+        // Copy the clock of retention, its limits for merged chunks, and the marker of an unfinished repair.
+        for name in ["clock", "limits", "repair"].map(|note| format!("{FOLDER}/{note}.json")) {
             if let Some(bytes) = from.place().get(&name, u64::MAX)? {
                 to.place().put(&name, bytes)?;
             }

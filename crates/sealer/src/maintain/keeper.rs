@@ -21,6 +21,7 @@ use crate::maintain::expiry::{Expirer, rows_beyond};
 use crate::maintain::grace_periods::GracePeriods;
 use crate::maintain::indexing::next_without_filter;
 use crate::maintain::limits::{Limits, RETENTION_DIVISOR};
+use crate::maintain::repair_marker::RepairMarker;
 use crate::maintain::rewrite::{Exclude, RewriteOutcome, Run, are_mergeable, rows_in};
 use crate::maintain::tiers::{ChunkInfo, LAST_TIER, Merge, next_merge};
 use crate::plan::Plan;
@@ -520,6 +521,7 @@ impl Keeper {
         let live = self.chain.live();
         let chunks: Vec<_> =
             live.into_iter().take(merge.indices.end).skip(merge.indices.start).cloned().collect();
+        RepairMarker::of(self.chain.store()).ensure_mergeable(&chunks)?;
         if !self.take_from_budget(chunks.iter().map(Manifest::bytes).sum()) {
             return Ok(None);
         }

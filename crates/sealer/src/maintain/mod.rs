@@ -12,6 +12,7 @@ pub(crate) mod limits;
 pub(crate) mod loss;
 pub(crate) mod numbers;
 pub(crate) mod repair;
+pub(crate) mod repair_marker;
 pub(crate) mod retention_clock;
 pub(crate) mod rewrite;
 pub(crate) mod tiers;

@@ -58,6 +58,7 @@ pub(crate) const TABLE_FILES: OwnNames = OwnNames(&[
     "upkeep/epoch.json",
     "upkeep/clock.json",
     "upkeep/limits.json",
+    "upkeep/repair.json",
     "set-aside/#-*.json",
     "bases/0000#.json",
     "bases/0000#-%-#.zst",

@@ -8,7 +8,10 @@ use std::time::Duration;
 use chunk_store::{ManifestChain, Origin, Store, is_given_up};
 use rtrans::{Reader, TransId};
 use sealer::Error::{Damaged, Halted};
-use sealer::{Continuation, Halt, Loss, Mender, abandon_pin, accept_loss, continue_store, skip_lost_numbers};
+use sealer::{
+    Continuation, Halt, Loss, Mender, RepairMarker, abandon_pin, accept_loss, continue_store,
+    skip_lost_numbers,
+};
 
 use crate::error::Error;
 use crate::journal::Journal;
@@ -47,8 +50,12 @@ impl NamedStream {
         let journal = self.state.node.journal.as_ref().map(Journal::remote_files);
         // Only a log that has all of its files can say which records are damaged.
         let _salvage = journal.map(|files| files.salvage(&self.state.table));
-        let loss = self.loss_in_store()?;
+        let mut loss = self.loss_in_store()?;
         let (plan, store, log) = self.output.plan_store_and_log()?;
+        if loss.broken_chain.is_none() && RepairMarker::of(&store).is_set()? {
+            loss.broken_chain = Some("an interrupted repair has not sealed their records again".to_owned());
+        }
+
         let mut rows_in_log = vec![0; loss.chunks.len()];
         if !loss.chunks.is_empty()
             && let Some(mender) = Mender::open(&plan, &log, &store)?
@@ -224,6 +231,9 @@ impl NamedStream {
             }
         }
 
+        if loss.broken_chain.is_some() {
+            RepairMarker::of(&store).set()?;
+        }
         accept_loss(&store, clock)?;
         if loss.broken_chain.is_some() {
             self.warn_of_gaps(&log, &store)?;
@@ -234,10 +244,11 @@ impl NamedStream {
         }
         // Seals the records that no chunk covers from the log again: those of lost manifests, and those of chunks that
         // could not be rebuilt without these manifests.
-        if loss.broken_chain.is_some()
-            && let Some(mut mender) = open_mender()?
-        {
-            mender.fill_gaps()?;
+        if loss.broken_chain.is_some() {
+            if let Some(mut mender) = open_mender()? {
+                mender.fill_gaps()?;
+            }
+            RepairMarker::of(&store).clear()?;
         }
         Ok(recovered_rows)
     }

@@ -2,6 +2,7 @@
 //! damages objects. After each mishap the operator follows the printed advice. That must lead to a healthy server, and
 //! every acknowledged record must be there once, unless its loss was named first.
 
+mod interrupted_repairs;
 mod lost_timelines;
 mod retries;
 

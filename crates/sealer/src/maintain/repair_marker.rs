@@ -1,0 +1,48 @@
+//! `RepairMarker`: records in a store that the gaps which lost manifests leave have yet to be filled from the log.
+//!
+//! Once the loss is accepted, such a gap looks like one of expired rows, and a merge across it would hide it.
+
+use chunk_store::{Error, Manifest, Store};
+
+use crate::files::stored_shape::generation;
+
+const MARKER_FILE: &str = "upkeep/repair.json";
+const MARKER_BYTES_MAX: u64 = 1024;
+
+/// The marker of an unfinished repair. The server sets it before [`accept_loss`](crate::accept_loss), and clears it after
+/// [`Mender::fill_gaps`](crate::Mender::fill_gaps). Each method fails with [`Error::Store`].
+#[derive(Clone, Copy, Debug)]
+pub struct RepairMarker<'a>(&'a Store);
+
+impl RepairMarker<'_> {
+    /// Returns the marker of a table's store.
+    pub fn of(store: &Store) -> RepairMarker<'_> {
+        RepairMarker(store)
+    }
+
+    /// Returns whether a repair is running or was interrupted.
+    pub fn is_set(self) -> Result<bool, Error> {
+        Ok(self.0.place().get(MARKER_FILE, MARKER_BYTES_MAX)?.is_some())
+    }
+
+    /// Begins a repair.
+    pub fn set(self) -> Result<(), Error> {
+        self.0.place().put(MARKER_FILE, "{}".into())
+    }
+
+    /// Ends a repair.
+    pub fn clear(self) -> Result<(), Error> {
+        self.0.place().remove(MARKER_FILE)
+    }
+
+    /// Fails if a merge of these consecutive chunks could hide a gap that has yet to be filled.
+    pub(crate) fn ensure_mergeable(self, chunks: &[Manifest]) -> Result<(), Error> {
+        let is_inferred = chunks.first().and_then(generation).is_some();
+        let has_gap = chunks.array_windows().any(|[one, next]| one.last_transid + 1 < next.first_transid);
+        if is_inferred && has_gap && self.is_set()? {
+            let what = "the repair of lost manifests is unfinished: run `loghold stream accept-loss` again";
+            return Err(Error::Store { what: what.to_owned(), is_transient: false });
+        }
+        Ok(())
+    }
+}
