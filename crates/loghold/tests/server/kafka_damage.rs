@@ -228,3 +228,59 @@ fn an_erasure_of_an_unsealed_record_survives_a_lost_timeline() {
     wait_until("the row is erased", || server.by_record("t").get("8").is_none());
     assert_eq!(server.by_record("t")["9"], 9);
 }
+
+/// Copies a directory whose last writer has appended `requests`, and flips a bit in the header of the batch with the record
+/// `damaged` in `dir`. Then appends 9, seals the records, erases one, drops a column, and restores the copy.
+fn restore_after_header_damage(requests: &[&[i64]], dir: &str, damaged: i64, erased: u64) -> TestServer {
+    println!("{requests:?}: record {damaged} is damaged in {dir}, and {erased} erased");
+    let mut server = TestServer::start(&format!("--store ./store {SEALED}"));
+    server.seal_each("t", [1]);
+    server.restart(&format!("--store ./store {UNSEALED}"));
+    for request in requests {
+        let lines: Vec<_> = request.iter().map(|number| format!(r#"{{"n":{number},"pw":1}}"#)).collect();
+        server.append("t", lines.join("\n"));
+    }
+    // Without a later batch, the damage would pass for a torn write.
+    server.commit("t", "reader", 1);
+    server.kill();
+    server.copy("data", "copy");
+
+    let file = LOG_FILE.replacen("data", dir, 1);
+    let mut bytes = fs::read(server.path(&file)).unwrap();
+    let record = memchr::memmem::find(&bytes, format!(r#"{{"n":{damaged},"#).as_bytes()).unwrap();
+    let header = memchr::memmem::rfind(&bytes[..record], b"LB").unwrap();
+    bytes[header + 24] ^= 1;
+    server.write(&file, bytes);
+
+    server.restart(&format!("--store ./store {SEALED}"));
+    server.seal_each("t", [9]);
+    server.erase("t", erased);
+    server.run("stream drop-column t pw --yes");
+    server.restore("copy");
+    server.restart(&format!("--store ./store --take-over {SEALED}"));
+    server.wait_sealed();
+    server
+}
+
+#[test]
+fn a_corrupt_batch_header_neither_doubles_nor_revives_a_record_of_a_restored_directory() {
+    for (dir, damaged) in [("data", 2), ("copy", 2), ("data", 5), ("copy", 5)] {
+        let server = restore_after_header_damage(&[&[2], &[3], &[4], &[5]], dir, damaged, 4);
+        assert_eq!(server.column("t", "n"), json!([1, 2, 3, 5, 9]));
+    }
+}
+
+#[test]
+fn a_corrupt_header_of_a_timelines_only_batch_revives_no_record_and_warns_of_duplicates() {
+    for (dir, erased, kept) in [("data", 2, 3), ("data", 3, 2), ("copy", 2, 3), ("copy", 3, 2)] {
+        let server = restore_after_header_damage(&[&[2, 3]], dir, 2, erased);
+        assert_eq!(server.column("t", "n"), json!([1, kept, 9, kept]));
+        assert_contains(server.log(), "check the table for duplicates");
+    }
+}
+
+#[test]
+fn a_corrupt_header_of_a_timelines_only_record_does_not_revive_it() {
+    let server = restore_after_header_damage(&[&[2]], "data", 2, 2);
+    assert_eq!(server.column("t", "n"), json!([1, 9]));
+}

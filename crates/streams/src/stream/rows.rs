@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use chunk_store::{Manifest, Store};
 use rtrans::{Reader, Record, TransId};
-use sealer::{Envelope, Line, Reading, Stamp};
-use serde_json::Value;
+use sealer::{Line, Reading};
 
 use crate::error::Error;
 
@@ -41,55 +40,4 @@ pub(super) fn from_log_or_table(
     let present = (in_log < ids.end).then(|| log.scan(in_log..ids.end)).into_iter().flatten();
     let intact = present.filter(|record| !matches!(record, Err(rtrans::Error::Corrupt(_))));
     records(store, ids.start.get()..in_log.get()).chain(intact.map(|record| Ok(record?)))
-}
-
-/// What a row keeps of a record, apart from its offset.
-#[derive(PartialEq, Eq, Hash)]
-pub(super) struct Content {
-    /// The record's envelope without its value.
-    envelope: Option<Vec<u8>>,
-    /// JSON, or other bytes.
-    value: Result<Value, Vec<u8>>,
-}
-
-impl Content {
-    pub(super) fn of(record: &Record) -> Content {
-        let envelope = Envelope::read(record.type_no, &record.bytes).map(|mut envelope| {
-            envelope.value = None;
-            envelope.decoded_value = None;
-            envelope.keeps_sent_value = false;
-            envelope.stamp = None;
-            let mut bytes = Vec::new();
-            envelope.write(&mut bytes);
-            bytes
-        });
-        let value = Envelope::value_for_table_of(record.type_no, &record.bytes);
-        Content { envelope, value: parse_json(value).ok_or_else(|| value.to_vec()) }
-    }
-}
-
-/// Returns whether two records differ at most in what a row does not keep.
-pub(super) fn has_same_content(record: &Record, row: &Record) -> bool {
-    let [stamp, row_stamp] = [record, row].map(|record| Stamp::of(record.type_no, &record.bytes));
-    let is_identical = record.type_no == row.type_no && record.bytes == row.bytes;
-    is_identical || (stamp == row_stamp && Content::of(record) == Content::of(row))
-}
-
-/// Parses a value, which may be in the frame of a Schema Registry, so that the spelling of its numbers does not matter.
-fn parse_json(value: &[u8]) -> Option<Value> {
-    let json = if let [0, _, _, _, _, json @ ..] = value { json } else { value };
-    let mut json = serde_json::from_slice(json).ok()?;
-    normalize_numbers(&mut json);
-    Some(json)
-}
-
-fn normalize_numbers(json: &mut Value) {
-    match json {
-        // As doubles, two large integers could be equal.
-        Value::Number(number) if number.as_i128().is_some_and(|n| n.abs() > 1 << f64::MANTISSA_DIGITS) => {}
-        Value::Number(number) => *json = number.as_f64().into(),
-        Value::Array(items) => items.iter_mut().for_each(normalize_numbers),
-        Value::Object(fields) => fields.values_mut().for_each(normalize_numbers),
-        Value::Null | Value::Bool(_) | Value::String(_) => {}
-    }
 }

@@ -10,13 +10,23 @@ use std::ops::Range;
 use std::time::SystemTime;
 
 use rtrans::{Place, Reader, Record, TransId};
+use sealer::Shape;
 
 use crate::error::Error;
 use crate::id_set::IdSet;
-use crate::log::damage::append_time;
 use crate::metadata::recovered::{Presence, RecoveredRun};
+use crate::stream::recovery::content::{has_same_content, is_alike};
 use crate::stream::recovery::history::{TableHistory, timelines_of};
 use crate::stream::rows;
+
+/// A diverged log, and the log and the table of the stream that it is compared with.
+#[derive(Clone, Copy)]
+pub(super) struct Histories<'a> {
+    pub(super) old: &'a Reader,
+    pub(super) log: &'a Reader,
+    pub(super) table: &'a TableHistory,
+    pub(super) schema: Option<&'a Shape>,
+}
 
 pub(super) struct Identities {
     /// The last record of each timeline in the stream's log or table.
@@ -26,6 +36,8 @@ pub(super) struct Identities {
     ended: Option<u64>,
     /// By timeline, the originals that may be erased under another one.
     doubtful: BTreeMap<u64, IdSet>,
+    /// By timeline, the originals that may be stored under another one.
+    alike: BTreeMap<u64, IdSet>,
 }
 
 /// The intact records of one timeline that the stream seems to lack, by the ids of their first append.
@@ -33,16 +45,34 @@ struct Missing {
     first: Record,
     /// Whether neither log has the record before them on this timeline.
     follows_loss: bool,
-    /// By the first id of each append, its end and its time.
-    appends: BTreeMap<u64, (u64, SystemTime)>,
+    /// The timeline of the diverged log's record before them. `None` if that is their own.
+    predecessor: Option<u64>,
+    /// By their first ids.
+    appends: BTreeMap<u64, MissingAppend>,
+}
+
+struct MissingAppend {
+    end: u64,
+    time: SystemTime,
+    /// The id of its first record in the diverged log.
+    in_old: u64,
+}
+
+/// Whether a record of the stream is a missing one.
+enum Verdict {
+    Same,
+    Different,
+    /// It has the same content, but its time proves nothing.
+    Alike,
+    Unknown,
 }
 
 enum Match {
     /// The record `last` is the same one. So are the others of its writer up to the record `before`, which differs, even if
     /// they are erased or corrupt.
     Same { last: u64, before: u64 },
-    /// The records up to `before`, which differs, could not be compared.
-    Unknown { before: u64 },
+    /// The records up to `before`, which differs, could not be compared. Those in `alike` have the same content.
+    Unknown { before: u64, alike: IdSet },
 }
 
 impl Identities {
@@ -51,7 +81,7 @@ impl Identities {
         for (timeline, last) in timelines_of(log) {
             timelines.insert(timeline, last.max(timelines.get(&timeline).copied().unwrap_or(0)));
         }
-        Identities { timelines, recovered, ended: None, doubtful: BTreeMap::new() }
+        Identities { timelines, recovered, ended: None, doubtful: BTreeMap::new(), alike: BTreeMap::new() }
     }
 
     /// Takes the stream's records from `place` on for those of another timeline.
@@ -95,34 +125,42 @@ impl Identities {
         self.doubtful.get(&original.timeline()).is_some_and(|ids| ids.contains(original.id.get()))
     }
 
-    /// Lets `find` recognize the records of `old` from `first` on that the stream has on another timeline.
+    /// Returns whether the stream has a record that may be this original, without proof.
+    pub(super) fn may_be_stored(&self, original: Place) -> bool {
+        self.alike.get(&original.timeline()).is_some_and(|ids| ids.contains(original.id.get()))
+    }
+
+    /// Lets `find` recognize the diverged log's records from `first` on that the stream has on another timeline.
     pub(super) fn match_by_time(
         &mut self,
-        old: &Reader,
+        histories: Histories<'_>,
         first: TransId,
-        log: &Reader,
-        table: &TableHistory,
         erased: &IdSet,
     ) -> Result<(), Error> {
         let mut in_place = BTreeMap::new();
         let mut aliases = Vec::new();
-        for (timeline, missing) in self.missing_in(old, first)? {
+        for (timeline, missing) in self.missing_in(histories.old, first)? {
             let ids = missing.ids();
             let mut doubtful = IdSet::default();
+            let mut all_alike = IdSet::default();
 
-            // One of the logs may have lost the first record of a timeline.
-            let may_be_common =
-                missing.follows_loss || (!erased.contains(ids.start) && self.ended != Some(timeline));
-            let stored = intact_records(log, table, ids.clone());
-            match missing.compare(stored, |id| (!self.is_copy(id)).then_some(id))? {
+            // One of the logs may have lost the start of a timeline, with or without its first record.
+            let on_predecessor = missing.predecessor.is_some_and(|other| self.last_of(other) >= ids.start);
+            let may_be_common = missing.follows_loss
+                || on_predecessor
+                || (!erased.contains(ids.start) && self.ended != Some(timeline));
+            let original = |id| (!self.is_copy(id)).then_some(id);
+            match missing.compare(histories, ids.clone(), on_predecessor, original)? {
                 Match::Same { last, before } => {
                     let end = self.timelines.values().copied().filter(|end| *end >= last).min();
                     in_place.insert(timeline, end.unwrap_or(last).min(before - 1));
                 }
-                Match::Unknown { before } if may_be_common => {
-                    doubtful = erased.within(ids.start..ids.end.min(before));
+                Match::Unknown { before, alike } => {
+                    if may_be_common || !alike.is_empty() {
+                        doubtful = erased.within(ids.start..ids.end.min(before));
+                    }
+                    all_alike = alike;
                 }
-                Match::Unknown { .. } => {}
             }
 
             let overlaps = |run: &&RecoveredRun| {
@@ -130,7 +168,8 @@ impl Identities {
             };
             for run in self.recovered.iter().filter(overlaps) {
                 let original = |id| Some(run.original_of(Place::new(TransId::new(id)?, run.onto))?.id.get());
-                match missing.compare(intact_records(log, table, self.copies_of(run)), original)? {
+                let on_predecessor = missing.predecessor == Some(run.timeline);
+                match missing.compare(histories, self.copies_of(run), on_predecessor, original)? {
                     Match::Same { before, .. } => {
                         aliases.push(RecoveredRun {
                             timeline,
@@ -138,15 +177,19 @@ impl Identities {
                             ..run.clone()
                         });
                     }
-                    Match::Unknown { before } if run.timeline == 0 => {
-                        let erased_copies = erased.within(self.copies_of(run));
-                        let originals = erased_copies.iter().filter_map(original).filter(|id| *id < before);
-                        doubtful = doubtful.union(&originals.collect());
+                    Match::Unknown { before, alike } => {
+                        if run.timeline == 0 || !alike.is_empty() {
+                            let erased_copies = erased.within(self.copies_of(run));
+                            let originals =
+                                erased_copies.iter().filter_map(original).filter(|id| *id < before);
+                            doubtful = doubtful.union(&originals.collect());
+                        }
+                        all_alike = all_alike.union(&alike);
                     }
-                    Match::Unknown { .. } => {}
                 }
             }
             self.doubtful.insert(timeline, doubtful);
+            self.alike.insert(timeline, all_alike);
         }
 
         self.timelines.extend(in_place);
@@ -176,11 +219,13 @@ impl Identities {
                     let known = self.last_of(original.timeline());
                     let follows_loss =
                         original.id.get() > known + 1 && (known > 0 || original.timeline() == 0);
+                    let previous = record.id.previous().map_or(0, |id| old.place(id).timeline());
+                    let predecessor = (previous != place.timeline()).then_some(previous);
                     let mut first = record.to_record();
                     first.id = original.id;
-                    Missing { first, follows_loss, appends: BTreeMap::new() }
+                    Missing { first, follows_loss, predecessor, appends: BTreeMap::new() }
                 });
-                missing.add(original.id.get(), time);
+                missing.add(original.id.get(), time, record.id.get());
             }
         }
         Ok(timelines)
@@ -188,118 +233,83 @@ impl Identities {
 }
 
 impl Missing {
-    fn add(&mut self, id: u64, time: SystemTime) {
-        match self.appends.range_mut(..id).next_back() {
-            Some((_, (end, last_time))) if (*end, *last_time) == (id, time) => *end += 1,
-            _ => _ = self.appends.insert(id, (id + 1, time)),
+    fn add(&mut self, id: u64, time: SystemTime, in_old: u64) {
+        if let Some((first, last)) = self.appends.range_mut(..id).next_back()
+            && (last.end, last.time, last.in_old + (id - first)) == (id, time, in_old)
+        {
+            last.end += 1;
+        } else {
+            self.appends.insert(id, MissingAppend { end: id + 1, time, in_old });
         }
     }
 
     fn ids(&self) -> Range<u64> {
         let ends = self.appends.first_key_value().zip(self.appends.last_key_value());
-        ends.map_or(0..0, |((first, _), (_, (end, _)))| *first..*end)
+        ends.map_or(0..0, |((first, _), (_, last))| *first..last.end)
     }
 
-    /// Compares the stream's records up to the first that differs. `original` returns the id of a record's first append, if
-    /// it can be one of these.
+    /// Compares the stream's records `stored` up to the first that differs. `on_predecessor` says that the stream counts them
+    /// to the timeline before these. `original` returns the id of a record's first append, if it can be one of these.
     fn compare(
         &self,
-        stored: impl Iterator<Item = Result<Record, Error>>,
+        histories: Histories<'_>,
+        stored: Range<u64>,
+        on_predecessor: bool,
         original: impl Fn(u64) -> Option<u64>,
     ) -> Result<Match, Error> {
         let mut same = None;
+        let mut alike = IdSet::default();
         let mut before = u64::MAX;
-        for record in stored {
+        for record in intact_records(histories.log, histories.table, stored) {
             let record = record?;
-            let id = original(record.id.get());
-            match id.map_or(Some(false), |id| self.is_same(id, &record)) {
-                Some(true) => same = id,
-                Some(false) => {
-                    before = id.unwrap_or(record.id.get());
+            let Some(id) = original(record.id.get()) else {
+                before = record.id.get();
+                break;
+            };
+            match self.judge(histories, id, &record, on_predecessor) {
+                Verdict::Same => same = Some(id),
+                Verdict::Alike => alike.insert(id),
+                Verdict::Unknown => {}
+                Verdict::Different => {
+                    before = id;
                     break;
                 }
-                None => {}
             }
         }
-        Ok(same.map_or(Match::Unknown { before }, |last| Match::Same { last, before }))
+        Ok(same.map_or(Match::Unknown { before, alike }, |last| Match::Same { last, before }))
     }
 
-    /// Returns whether `record` is the one that was first appended as `id`, or `None` if its time proves nothing.
-    fn is_same(&self, id: u64, record: &Record) -> Option<bool> {
-        let (_, &(_, time)) = self.appends.range(..=id).next_back().filter(|(_, (end, _))| id < *end)?;
-        let has_same_time = record.appended_at? == time;
-        if !has_same_time || Some(time) != self.first.appended_at {
-            return Some(has_same_time);
+    /// Decides whether `record` is the one that was first appended as `id`.
+    fn judge(&self, histories: Histories<'_>, id: u64, record: &Record, on_predecessor: bool) -> Verdict {
+        let append = self.appends.range(..=id).next_back().filter(|(_, append)| id < append.end);
+        let (Some((first, append)), Some(time)) = (append, record.appended_at) else {
+            return Verdict::Unknown;
+        };
+        let is_alike = || {
+            let in_old = TransId::new(append.in_old + (id - first));
+            in_old.is_some_and(|in_old| is_alike(histories.old, in_old, record, histories.schema))
+        };
+
+        if time != append.time {
+            // A corrupt batch header makes a time later, and loses the start of a timeline. Without that loss, the later of
+            // two equal records is a retry.
+            let has_lost_start = if time > append.time { on_predecessor } else { self.predecessor.is_none() };
+            return if has_lost_start && is_alike() { Verdict::Alike } else { Verdict::Different };
         }
+
         // Times stand still after a clock was set back, so two histories can both begin with the time of their last common
         // batch.
-        let is_first = self.follows_loss && id == self.first.id.get();
-        (is_first && rows::has_same_content(&self.first, record)).then_some(true)
-    }
-}
-
-/// Where a diverged log differs from the stream although their timelines agree.
-#[derive(Default)]
-pub(super) struct HiddenDivergence {
-    /// The first record that the stream lacks.
-    pub(super) first: Option<TransId>,
-    /// The records that cannot be compared, because the stream has erased or lost those with their ids. They count as
-    /// common, so that none is revived.
-    uncertain: Range<u64>,
-}
-
-impl HiddenDivergence {
-    /// Returns why the diverged log has to be kept. Its directory has erased the records `erased`.
-    pub(super) fn doubt(&self, erased: &IdSet) -> Option<Error> {
-        let Range { start, end } = self.uncertain;
-        let reason = || {
-            format!(
-                "the stream has erased or lost the ids {start} to {}, which may be other records here",
-                end - 1
-            )
-        };
-        (erased.first_absent(start) < end).then(|| Error::data_dir(reason()))
-    }
-}
-
-/// Compares the records before `shared`, where the timelines of `old` and the stream part. A log that has lost the start of
-/// a timeline counts that writer's records to its predecessor, who may have had others.
-pub(super) fn hidden_divergence(
-    old: &Reader,
-    shared: TransId,
-    log: &Reader,
-    table: &TableHistory,
-    erased: &IdSet,
-) -> Result<HiddenDivergence, Error> {
-    let is_same = |record: &Record| {
-        let time = if old.is_absent(record.id) { None } else { append_time(old, record.id) };
-        Some(time? == record.appended_at?)
-    };
-    let last = (old.first_id().get()..shared.get()).rfind(|id| !erased.contains(*id));
-    let Some(last) = last.and_then(TransId::new) else { return Ok(HiddenDivergence::default()) };
-    let stored = intact_records(log, table, last.get()..last.next().get()).next().transpose()?;
-    if stored.is_none()
-        && matches!(log.read(last), Err(rtrans::Error::Corrupt(_)))
-        && append_time(old, last).is_some()
-    {
-        return Ok(HiddenDivergence { first: None, uncertain: last.get()..shared.get() });
-    }
-    if stored.as_ref().and_then(is_same) != Some(false) {
-        return Ok(HiddenDivergence::default());
-    }
-
-    let start = old.timelines().into_iter().rfind(|start| start.id <= last).map(|start| start.id);
-    let mut first = start.unwrap_or(TransId::FIRST).max(old.first_id());
-    for record in intact_records(log, table, first.get()..shared.get()) {
-        let record = record?;
-        match is_same(&record) {
-            Some(true) => first = record.id.next(),
-            Some(false) => break,
-            None => {}
+        let is_first_after_loss = self.follows_loss && id == self.first.id.get();
+        if Some(time) != self.first.appended_at
+            || (is_first_after_loss && has_same_content(&self.first, record))
+        {
+            Verdict::Same
+        } else if is_alike() {
+            Verdict::Alike
+        } else {
+            Verdict::Unknown
         }
     }
-    let end = erased.first_absent(first.get());
-    Ok(HiddenDivergence { first: TransId::new(end), uncertain: first.get()..end })
 }
 
 /// Reads the intact records among `ids`. Sealed ones come from the table, because the log may have skipped or lost them.

@@ -13,6 +13,7 @@ use sealer::{Continuation, continue_store};
 use crate::error::Error;
 use crate::id_set::IdSet;
 use crate::metadata::name::SEALER;
+use crate::stream::recovery::content::has_same_content;
 use crate::stream::{NamedStream, rows};
 
 /// Limits on the newest intact records that are compared with their rows. They are held in memory.
@@ -141,6 +142,5 @@ fn newest_intact(log: &Reader, last: TransId, erased: &IdSet) -> Result<BTreeMap
 /// of its append. Only the records of a batch with a damaged head have lost theirs, and are compared by value.
 fn is_same_record(record: &Record, row: &Record, is_log_damaged: bool) -> bool {
     let has_same_time = record.appended_at.is_some() && record.appended_at == row.appended_at;
-    record.type_no == row.type_no
-        && (has_same_time || (is_log_damaged && rows::has_same_content(record, row)))
+    record.type_no == row.type_no && (has_same_time || (is_log_damaged && has_same_content(record, row)))
 }

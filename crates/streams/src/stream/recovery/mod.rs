@@ -4,13 +4,15 @@
 //! |---|---|
 //! | [`alignment`] | when a log is compared with its table, and who waits for that |
 //! | [`join`] | the routine that joins two histories, built on [`history`], [`catch_up`] and [`remainder`] |
-//! | [`identity`], [`conflicts`], [`sources`], [`planned`] | which records of a remainder are copied, and in which appends |
+//! | [`identity`], [`divergence`], [`content`], [`conflicts`], [`sources`], [`planned`] | which records of a remainder are copied, and in which appends |
 //! | [`legacy`] | completes what earlier versions left half done |
 //! | [`lost_timeline`], [`loss`] | damage to the log or the store |
 
 pub(super) mod alignment;
 mod catch_up;
 mod conflicts;
+mod content;
+mod divergence;
 mod history;
 mod identity;
 mod join;

@@ -18,8 +18,9 @@ use crate::metadata::recovered::Presence;
 use crate::metadata::settings::PARTITIONS;
 use crate::stream::deletion::requests::ErasureRequest;
 use crate::stream::recovery::conflicts::{Conflicts, Retry};
+use crate::stream::recovery::divergence::hidden_divergence;
 use crate::stream::recovery::history::{Prefix, TableHistory, first_not_in, sealer_position, timelines_of};
-use crate::stream::recovery::identity::{Identities, hidden_divergence};
+use crate::stream::recovery::identity::{Histories, Identities};
 use crate::stream::recovery::legacy;
 use crate::stream::recovery::loss::corrupt_ranges;
 use crate::stream::recovery::planned::{PlannedRun, extend_plan, key_of_copy};
@@ -49,6 +50,8 @@ struct Remainder<'a> {
     stale: u64,
     /// How many records may have been retried.
     uncertain: u64,
+    /// How many have the first id and the content of a record that the stream has, which may be the same one.
+    alike: u64,
     /// How many are left out because the stream may have erased or superseded them.
     withheld: u64,
 }
@@ -77,7 +80,13 @@ impl NamedStream {
         let own = &diverged.metadata.deletions;
         let sealer = sealer_position(old)?;
         let shared = first_not_in(old, &timelines_of(log.reader()));
-        let hidden = hidden_divergence(old, shared, log.reader(), table, &current.deletions.erased)?;
+        // Without the schema of a damaged table, records that have lost dropped values count as different.
+        let schema = match self.sealed_schema() {
+            Err(Error::Tables(sealer::Error::Damaged { .. })) => None,
+            schema => schema?,
+        };
+        let histories = Histories { old, log: log.reader(), table, schema: schema.as_ref() };
+        let hidden = hidden_divergence(histories, shared, &current.deletions.erased)?;
         let (prefix, doubt) = match hidden.first {
             Some(end) => (Prefix { end, unsealed: end, is_source: false }, None),
             None => common_prefix(&diverged, shared, table)?,
@@ -93,7 +102,7 @@ impl NamedStream {
         let wanted = prefix.unsealed.max(old.first_id());
         let first = first_present(old, wanted);
         let mut remainder = Remainder::new(self, log, table, &diverged, prefix, hidden.first)?;
-        remainder.identities.match_by_time(old, first, log.reader(), table, &state.deletions().erased)?;
+        remainder.identities.match_by_time(histories, first, &state.deletions().erased)?;
         let has_lost_sealed = remainder.warn_of_lost_rows(sealer)?;
         if first > wanted {
             let reason = format!("its records {wanted} to {} were only in the bucket", first.get() - 1);
@@ -188,6 +197,7 @@ impl<'a> Remainder<'a> {
             missing_keys: Vec::new(),
             stale: 0,
             uncertain: 0,
+            alike: 0,
             withheld: 0,
         })
     }
@@ -323,7 +333,8 @@ impl<'a> Remainder<'a> {
 
         let inexact = conflicts.inexact_retry_of(record.id, original != self.old.place(record.id));
         if let Some(ids) = inexact.clone() {
-            self.shortened.add(ids, record.to_record(), is_erased);
+            // The copy of a file's record is found by its number instead.
+            self.shortened.add(ids, record.to_record(), is_erased && resent.is_none());
         }
         if is_erased {
             run.erased.insert(original.id.get());
@@ -334,6 +345,7 @@ impl<'a> Remainder<'a> {
             run.copied.insert(original.id.get());
             append.count += 1;
             self.uncertain += u64::from(retry == Some(Retry::Unknown));
+            self.alike += u64::from(self.identities.may_be_stored(original));
         } else if is_new && is_stale {
             self.stale += 1;
         } else if is_new {
@@ -382,6 +394,15 @@ impl<'a> Remainder<'a> {
                 "{records} may have been retried on another server, whose keys of that time are trimmed: check the table for duplicates"
             );
         }
+        if self.alike > 0 {
+            let records = counted(self.alike, "recovered record");
+            tracing::warn!(
+                stream = self.stream.name(),
+                "{records} had the same id and value as a row, and the append times do not tell them apart: check the table \
+                 for duplicates"
+            );
+        }
+
         let (count, reason) = match (self.withheld, self.stale) {
             (0, 0) => return None,
             (0, stale) => (stale, "would have replaced newer values of a compacted topic"),

@@ -10,9 +10,9 @@ use rtrans::{Reader, Record};
 use crate::error::Error;
 use crate::id_set::IdSet;
 use crate::stream::NamedStream;
+use crate::stream::recovery::content::Content;
 use crate::stream::recovery::history::TableHistory;
 use crate::stream::recovery::identity::intact_records;
-use crate::stream::rows::Content;
 
 /// By the stream's ids for a retry: the records of the diverged log, and whether each is erased.
 #[derive(Default)]
@@ -21,9 +21,24 @@ pub(super) struct ShortenedRequests(BTreeMap<(u64, u64), Vec<(Record, bool)>>);
 /// The records of a request that have the same content.
 #[derive(Default)]
 struct EqualRecords {
-    erased: u64,
-    kept: usize,
+    /// For each, whether it is erased.
+    erased: Vec<bool>,
     copies: Vec<u64>,
+}
+
+impl EqualRecords {
+    fn erased_count(&self) -> usize {
+        self.erased.iter().filter(|is_erased| **is_erased).count()
+    }
+
+    fn erased_copies(&self) -> Vec<u64> {
+        let copies = self.copies.iter().copied();
+        if self.copies.len() == self.erased.len() {
+            return copies.zip(&self.erased).filter(|(_, is_erased)| **is_erased).map(|(id, _)| id).collect();
+        }
+        // The positions say nothing, so as many copies stay as the diverged log has kept.
+        copies.skip(self.erased.len() - self.erased_count()).collect()
+    }
 }
 
 impl ShortenedRequests {
@@ -44,16 +59,11 @@ impl ShortenedRequests {
         let requests = self.0.iter().filter(|(_, records)| records.iter().any(|(_, is_erased)| *is_erased));
         for (&(first, end), records) in requests {
             let schema = stream.sealed_schema()?;
-            let content = |record: &Record| {
-                let stripped = schema.as_ref().and_then(|schema| schema.without_dropped(record));
-                Content::of(stripped.as_ref().unwrap_or(record))
-            };
+            let content = |record: &Record| Content::without_drops(record, schema.as_ref());
 
             let mut groups: HashMap<Content, EqualRecords> = HashMap::new();
             for (record, is_erased) in records {
-                let group = groups.entry(content(record)).or_default();
-                group.erased += u64::from(*is_erased);
-                group.kept += usize::from(!is_erased);
+                groups.entry(content(record)).or_default().erased.push(*is_erased);
             }
             for copy in intact_records(log, table, first..end) {
                 let copy = copy?;
@@ -61,9 +71,9 @@ impl ShortenedRequests {
             }
 
             let mut unmatched = 0;
-            for group in groups.values().filter(|group| group.erased > 0) {
-                group.copies.iter().skip(group.kept).for_each(|id| found.insert(*id));
-                unmatched += if group.copies.is_empty() { group.erased } else { 0 };
+            for group in groups.values().filter(|group| group.erased_count() > 0) {
+                group.erased_copies().into_iter().for_each(|id| found.insert(id));
+                unmatched += if group.copies.is_empty() { group.erased_count() as u64 } else { 0 };
             }
             if unmatched > 0 {
                 tracing::warn!(
@@ -76,5 +86,25 @@ impl ShortenedRequests {
             }
         }
         Ok(found)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::EqualRecords;
+
+    fn erased_copies(erased: &[bool], copies: &[u64]) -> Vec<u64> {
+        EqualRecords { erased: erased.to_vec(), copies: copies.to_vec() }.erased_copies()
+    }
+
+    #[test]
+    fn equal_records_are_matched_by_position_if_both_requests_have_as_many() {
+        assert_eq!(erased_copies(&[true, false], &[7, 8]), [7]);
+    }
+
+    #[test]
+    fn otherwise_as_many_copies_stay_as_were_kept() {
+        assert_eq!(erased_copies(&[true, false], &[7]), [0; 0]);
+        assert_eq!(erased_copies(&[true, false], &[7, 8, 9]), [8, 9]);
     }
 }

@@ -8,6 +8,7 @@ use std::ops::Range;
 use rtrans::{Log, Reader, Record, SourceKey, SourceSpan, Sources, TransId};
 
 use crate::error::Error;
+use crate::stream::recovery::content::has_same_content;
 use crate::stream::{NamedStream, rows};
 
 #[derive(Debug)]
@@ -198,7 +199,7 @@ fn with_same_records(
                 && let Ok(Some(sent)) = old.read(id)
             {
                 *has_evidence = true;
-                return rows::has_same_content(&strip(Record { id: record.id, ..sent }), &record);
+                return has_same_content(&strip(Record { id: record.id, ..sent }), &record);
             }
             true
         });

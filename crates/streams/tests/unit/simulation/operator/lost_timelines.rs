@@ -176,6 +176,31 @@ fn a_directory_keeps_its_log_if_the_stream_has_lost_the_id_of_its_unreplicated_r
 }
 
 #[test]
+fn the_warning_names_every_lost_id_of_a_directorys_unreplicated_records() {
+    let mut operator = Operator::with_sealed_rows(Lost::Later);
+    let [first, second] = [(); 2].map(|()| operator.new_disk());
+    operator.fail_over(&first);
+    (0..4).for_each(|_| operator.append(0, LARGE_BYTES));
+    operator.seal();
+    operator.checkpoint();
+    operator.replicate();
+    let [start, _, last] = [100, 101, 102].map(|uid| append(&operator.world, &operator.owner, 0, uid, 0));
+
+    operator.fail_over(&second);
+    (0..3).for_each(|_| operator.append(0, 0));
+    operator.checkpoint();
+    operator.replicate();
+    let part = operator.newest_part();
+    operator.append(0, 0);
+    operator.replicate();
+    assert_eq!(operator.harm(&part, Harm::Damage, Survivor::Empty), 3);
+
+    operator.start_old_directory(&first);
+    let words = format!("the ids {start} to {last}, which may be other records");
+    assert!(warnings::take().iter().any(|warning| warning.says(&words)));
+}
+
+#[test]
 fn an_erased_record_of_a_lost_timeline_is_not_revived_before_one_that_differs() {
     let mut operator = Operator::with_sealed_rows(Lost::Later);
     let intact = operator.lose_timeline_after(Lost::Later, |operator| {
