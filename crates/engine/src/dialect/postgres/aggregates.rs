@@ -56,15 +56,12 @@ fn is_exact(number: &Operand) -> bool {
 }
 
 /// Converts the argument of `sum`, so that the sum of `integer` is a `bigint`, and no sum overflows. The common dialect
-/// widens a `bigint`.
+/// widens a `bigint`, and checks the sums of other decimals.
 pub(super) fn summand(value: Operand) -> Result<Option<Operand>> {
     let to = match value.data_type {
         // A plain cast gives the call a name that differs from that of `sum(x::bigint)`.
         DataType::Int8 | DataType::Int16 | DataType::Int32 => {
             return Ok(Some(Operand { expr: cast(value.expr, DataType::Int64), data_type: DataType::Int64 }));
-        }
-        DataType::Decimal128(precision, scale @ ..=18) if precision + SUM_DIGITS > 38 => {
-            DataType::Decimal128(38 - SUM_DIGITS, scale)
         }
         DataType::Decimal128(_, 19..) => return summand(converted(value, &VARIABLE_NUMERIC)?),
         DataType::Decimal256(_, scale) => DataType::Decimal256(76 - SUM_DIGITS, scale),
