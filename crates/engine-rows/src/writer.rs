@@ -5,7 +5,7 @@ use std::{io, mem};
 
 use datafusion::arrow::array::{RecordBatch, RecordBatchOptions};
 use datafusion::arrow::compute::cast;
-use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
+use datafusion::arrow::datatypes::{DataType, Field, IntervalUnit, Schema, SchemaRef};
 use datafusion::arrow::ipc::writer::StreamWriter;
 use datafusion::error::Result;
 use datafusion::parquet::arrow::ArrowWriter;
@@ -14,6 +14,7 @@ use datafusion::parquet::file::properties::WriterProperties;
 use query_wire::{Format, PAYLOAD_BYTES_MAX, ResultColumn};
 
 use crate::json::{self, ColumnEncoder};
+use crate::kernels::query_error;
 use crate::sheet;
 use crate::types::{sql_type_name, without_views};
 
@@ -48,6 +49,7 @@ impl ResultWriter {
         let output = match format {
             Format::Arrow => Output::Arrow(Box::new(StreamWriter::try_new(Vec::new(), &schema)?)),
             Format::Parquet => {
+                ensure_no_interval(&schema)?;
                 let properties =
                     WriterProperties::builder().set_compression(Compression::ZSTD(ZstdLevel::default()));
                 Output::Parquet(Box::new(ArrowWriter::try_new(
@@ -113,6 +115,21 @@ impl ResultWriter {
             Output::Parquet(writer) => writer.into_inner()?,
         })
     }
+}
+
+/// Parquet has no type for an interval with nanoseconds, and its writer would fail at the first row.
+fn ensure_no_interval(schema: &Schema) -> Result<()> {
+    let is_interval = |field: &&Field| *field.data_type() == DataType::Interval(IntervalUnit::MonthDayNano);
+    for column in schema.fields() {
+        if Schema::new([Arc::clone(column)]).flattened_fields().iter().any(is_interval) {
+            let message = format!("Parquet cannot store the intervals of the column {}", column.name());
+            return Err(query_error(
+                message,
+                "export their seconds with epoch(x), or their text with x::VARCHAR",
+            ));
+        }
+    }
+    Ok(())
 }
 
 fn header(format: Format, schema: &Schema) -> Vec<u8> {

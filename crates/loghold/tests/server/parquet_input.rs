@@ -344,3 +344,18 @@ fn a_token_that_may_only_append_declares_new_columns_and_changes_no_others() {
     assert_eq!(server.types("s"), json!({"id": "long", "tags": "list", "tags[]": "text"}));
     assert_eq!(server.column("s", "year(day)"), json!([null]));
 }
+
+#[test]
+fn an_export_of_intervals_is_refused_with_a_hint_that_works() {
+    let server = TestServer::start("");
+    for value in ["INTERVAL 1 DAY", "[INTERVAL 1 DAY]"] {
+        let error = server.fail(2, &format!("query -o parquet 'SELECT 1 AS n, {value} AS pause'"));
+        assert_contains(error, "the intervals of the column pause");
+    }
+    export(&server, "a.parquet", "SELECT epoch(x) AS s, x::VARCHAR AS t FROM (SELECT INTERVAL 1 DAY AS x)");
+    server.run("append a a.parquet");
+    assert_eq!(
+        server.rows("SELECT s::BIGINT AS s, t::INTERVAL = INTERVAL 1 DAY AS t FROM a"),
+        json!([{"s": 86400, "t": true}])
+    );
+}
