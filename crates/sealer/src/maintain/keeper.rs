@@ -342,13 +342,14 @@ impl Keeper {
         let sweep_result = self.grace_periods.sweep(&self.chain, &self.clock, grace);
 
         let mut next_at = Some(self.clock.monotonic() + PIN_POLL_INTERVAL);
+        let mut merge_result = Ok(None);
         if !self.waits_for_pin()? {
             let retention_result = self.end_epoch_if_due();
-            let merge_result = self.merge();
+            merge_result = self.merge();
             kept.expired = retention_result?;
             next_at = self.next_epoch_at();
-            if let Some(merged) = merge_result? {
-                kept.merged = merged;
+            if let Ok(Some(merged)) = &mut merge_result {
+                kept.merged = merged.take();
                 next_at = Some(Duration::ZERO);
             }
         }
@@ -357,6 +358,7 @@ impl Keeper {
         if self.iceberg_due_at().is_some_and(|due_at| due_at <= self.clock.monotonic()) {
             publish_result = self.grace_periods.publisher.publish(&self.chain, &self.clock);
         }
+        merge_result?;
         // An error would delay the next merge. The step after the last one meets it again.
         if kept.merged.is_some() && self.grace_periods.publisher.is_failing() {
             return Ok(Kept { next_in: Some(Duration::ZERO), ..kept });

@@ -13,7 +13,6 @@ use crate::error::Error;
 use crate::id_set::IdSet;
 use crate::log::damage::append_time;
 use crate::stream::deletion::requests::ErasureRequest;
-use crate::stream::recovery::content::is_alike;
 use crate::stream::recovery::history::{Prefix, TableHistory, sealer_position};
 use crate::stream::{NamedStream, rows};
 
@@ -70,7 +69,7 @@ impl TableHistory {
         Ok(self.first_mismatch(log, first..end.get())?.unwrap_or(end))
     }
 
-    /// Compares records with their rows by the microsecond of their append, and by their content.
+    /// Compares records with their rows by the microsecond of their append.
     fn first_mismatch(&self, log: &Reader, ids: Range<u64>) -> Result<Option<TransId>, Error> {
         for row in rows::records(self.chain.store(), ids) {
             let row = match row {
@@ -79,7 +78,6 @@ impl TableHistory {
             };
             if !log.is_absent(row.id)
                 && append_time(log, row.id).is_some_and(|at| Some(at) != row.appended_at)
-                && !is_alike(log, row.id, &row, None)
             {
                 return Ok(Some(row.id));
             }
