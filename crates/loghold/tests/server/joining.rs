@@ -248,3 +248,50 @@ fn a_file_that_has_grown_between_its_loads_on_two_servers_is_stored_once() {
         assert_eq!(server.column("t", "n"), expected, "{first} and {second}");
     }
 }
+
+/// Returns a server whose directory `first` has the unsealed records 3 and 4, while its successor has got 5 and 6 under the same
+/// ids.
+fn with_fork() -> TestServer {
+    let mut server = TestServer::start(&format!("--store ./store {SEAL_AT_ONCE}"));
+    server.seal_each("t", [1]);
+    server.restart(UNSEALED);
+    server.append_numbers("t", [2]);
+    server.copy("data", "second");
+    server.append_numbers("t", [3, 4]);
+    switch(&mut server, "first", "second", UNSEALED);
+    server.append_numbers("t", [5, 6]);
+    server
+}
+
+/// Keeps the running server's directory as `current`, and lets `next` take over.
+fn switch(server: &mut TestServer, current: &str, next: &str, options: &str) {
+    server.kill();
+    server.rename("data", current);
+    server.rename(next, "data");
+    server.restart(&format!("--take-over {options}"));
+}
+
+#[test]
+fn an_erasure_on_one_side_of_a_fork_withholds_no_record_of_the_other() {
+    let sealed = format!("--store ./store {SEAL_AT_ONCE}");
+    let mut server = with_fork();
+    switch(&mut server, "second", "first", &sealed);
+    server.wait_sealed();
+    server.erase("t", 3);
+    switch(&mut server, "first", "second", &sealed);
+    assert_eq!(server.column("t", "n"), json!([1, 2, 4, 5, 6]));
+}
+
+#[test]
+fn records_that_are_recovered_twice_are_not_withheld_because_their_first_ids_are_erased() {
+    let sealed = format!("--store ./store {SEAL_AT_ONCE}");
+    let mut server = with_fork();
+    server.restart(&sealed);
+    server.wait_sealed();
+    [3, 4].into_iter().for_each(|id| server.erase("t", id));
+    switch(&mut server, "second", "first", UNSEALED);
+    switch(&mut server, "first", "second", &sealed);
+    server.seal_each("t", [7]);
+    switch(&mut server, "second", "first", &sealed);
+    assert_eq!(server.column("t", "n"), json!([1, 2, 7, 3, 4]));
+}

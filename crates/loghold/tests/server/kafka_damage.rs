@@ -229,7 +229,17 @@ fn an_erasure_of_an_unsealed_record_survives_a_lost_timeline() {
     assert_eq!(server.by_record("t")["9"], 9);
 }
 
-/// Copies a directory whose last writer has appended `requests`, and flips a bit in the header of the batch with the record
+/// Flips a bit in the header of the batch that has the record `number`, in the data directory `dir`.
+fn corrupt_header(server: &TestServer, dir: &str, number: i64) {
+    let file = LOG_FILE.replacen("data", dir, 1);
+    let mut bytes = fs::read(server.path(&file)).unwrap();
+    let record = memchr::memmem::find(&bytes, format!(r#"{{"n":{number}"#).as_bytes()).unwrap();
+    let header = memchr::memmem::rfind(&bytes[..record], b"LB").unwrap();
+    bytes[header + 24] ^= 1;
+    server.write(&file, bytes);
+}
+
+/// Copies a directory whose last writer has appended `requests`, and corrupts the batch header of the record
 /// `damaged` in `dir`. Then appends 9, seals the records, erases one, drops a column, and restores the copy.
 fn restore_after_header_damage(requests: &[&[i64]], dir: &str, damaged: i64, erased: u64) -> TestServer {
     println!("{requests:?}: record {damaged} is damaged in {dir}, and {erased} erased");
@@ -245,12 +255,7 @@ fn restore_after_header_damage(requests: &[&[i64]], dir: &str, damaged: i64, era
     server.kill();
     server.copy("data", "copy");
 
-    let file = LOG_FILE.replacen("data", dir, 1);
-    let mut bytes = fs::read(server.path(&file)).unwrap();
-    let record = memchr::memmem::find(&bytes, format!(r#"{{"n":{damaged},"#).as_bytes()).unwrap();
-    let header = memchr::memmem::rfind(&bytes[..record], b"LB").unwrap();
-    bytes[header + 24] ^= 1;
-    server.write(&file, bytes);
+    corrupt_header(&server, dir, damaged);
 
     server.restart(&format!("--store ./store {SEALED}"));
     server.seal_each("t", [9]);
@@ -283,4 +288,31 @@ fn a_corrupt_header_of_a_timelines_only_batch_revives_no_record_and_warns_of_dup
 fn a_corrupt_header_of_a_timelines_only_record_does_not_revive_it() {
     let server = restore_after_header_damage(&[&[2]], "data", 2, 2);
     assert_eq!(server.column("t", "n"), json!([1, 9]));
+}
+
+#[test]
+fn a_returning_directory_keeps_its_log_if_a_successor_with_a_corrupt_header_has_sealed_its_ids() {
+    for successors in [[5, 6], [3, 4]] {
+        let mut server = TestServer::start(&format!("--store ./store {SEALED}"));
+        server.seal_each("t", [1]);
+        server.restart(&format!("--store ./store {UNSEALED}"));
+        server.append_numbers("t", [2]);
+        server.copy("data", "successor");
+        [3, 4].into_iter().for_each(|number| _ = server.append_numbers("t", [number]));
+        server.kill();
+        server.rename("data", "first");
+
+        server.rename("successor", "data");
+        server.restart(&format!("--store ./store --take-over {UNSEALED}"));
+        successors.into_iter().for_each(|number| _ = server.append_numbers("t", [number]));
+        server.kill();
+        corrupt_header(&server, "data", successors[0].try_into().unwrap());
+        server.restart(&format!("--store ./store {SEALED}"));
+        server.seal_each("t", [9]);
+
+        server.restore("first");
+        server.restart(&format!("--store ./store --take-over {SEALED}"));
+        server.wait_sealed();
+        assert_contains(server.log(), "set-aside");
+    }
 }

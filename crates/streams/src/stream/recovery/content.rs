@@ -30,10 +30,10 @@ enum Json {
 }
 
 impl Content {
-    /// Leaves out all that `schema` drops or has dropped, because a record and its copy may have got their ids on different
-    /// sides of a drop's end.
-    pub(super) fn without_drops(record: &Record, schema: Option<&Shape>) -> Content {
-        let record = Record { id: TransId::FIRST, ..record.clone() };
+    /// Leaves out what `schema` drops from the record `id`. Pass the lower id of a record and its copy for both, because a
+    /// drop may have ended between them.
+    pub(super) fn without_drops(record: &Record, id: TransId, schema: Option<&Shape>) -> Content {
+        let record = Record { id, ..record.clone() };
         Content::of(&schema.and_then(|schema| schema.without_dropped(&record)).unwrap_or(record))
     }
 
@@ -65,7 +65,8 @@ pub(super) fn has_same_content(record: &Record, row: &Record) -> bool {
 /// header the time of the next batch, and their rows and copies keep that time.
 pub(super) fn is_alike(log: &Reader, id: TransId, other: &Record, schema: Option<&Shape>) -> bool {
     let Ok(Some(record)) = log.read(id) else { return false };
-    Content::without_drops(&record, schema) == Content::without_drops(other, schema)
+    let lower = id.min(other.id);
+    Content::without_drops(&record, lower, schema) == Content::without_drops(other, lower, schema)
 }
 
 impl Json {

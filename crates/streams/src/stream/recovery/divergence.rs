@@ -15,8 +15,8 @@ use crate::stream::recovery::identity::{Histories, intact_records};
 pub(super) struct HiddenDivergence {
     /// The first record that the stream lacks.
     pub(super) first: Option<TransId>,
-    /// The records that cannot be compared, because the stream has erased or lost those with their ids. They count as
-    /// common, so that none is revived.
+    /// The records that cannot be compared, because the stream has erased or lost those with their ids, or because only
+    /// their times differ. They count as common, so that none is revived.
     uncertain: Range<u64>,
 }
 
@@ -26,7 +26,7 @@ impl HiddenDivergence {
         let Range { start, end } = self.uncertain;
         let reason = || {
             format!(
-                "the stream has erased or lost the ids {start} to {}, which may be other records here",
+                "the stream has erased, lost or repaired the ids {start} to {}, which may be other records here",
                 end - 1
             )
         };
@@ -72,8 +72,7 @@ pub(super) fn hidden_divergence(
         }
     }
     let Some(differing) = differing else {
-        let uncertain = if is_last_lost { first..shared.get() } else { 0..0 };
-        return Ok(HiddenDivergence { first: None, uncertain });
+        return Ok(HiddenDivergence { first: None, uncertain: first..shared.get() });
     };
 
     let end = end_of_uncertain(first..differing, erased);

@@ -45,10 +45,19 @@ struct Missing {
     first: Record,
     /// Whether neither log has the record before them on this timeline.
     follows_loss: bool,
-    /// The timeline of the diverged log's record before them. `None` if that is their own.
-    predecessor: Option<u64>,
+    start: Start,
     /// By their first ids.
     appends: BTreeMap<u64, MissingAppend>,
+}
+
+/// What precedes the missing records of a timeline in the diverged log.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Start {
+    SameTimeline,
+    /// A record of this other timeline.
+    After(u64),
+    /// A recovery has appended them, so their place says nothing.
+    Copied,
 }
 
 struct MissingAppend {
@@ -144,11 +153,12 @@ impl Identities {
             let mut doubtful = IdSet::default();
             let mut all_alike = IdSet::default();
 
-            // One of the logs may have lost the start of a timeline, with or without its first record.
-            let on_predecessor = missing.predecessor.is_some_and(|other| self.last_of(other) >= ids.start);
-            let may_be_common = missing.follows_loss
-                || on_predecessor
-                || (!erased.contains(ids.start) && self.ended != Some(timeline));
+            // One of the logs may have lost the first record of a timeline.
+            let may_be_common =
+                missing.follows_loss || (!erased.contains(ids.start) && self.ended != Some(timeline));
+            let predecessor_last =
+                if let Start::After(other) = missing.start { self.last_of(other) } else { 0 };
+            let on_predecessor = predecessor_last >= ids.start;
             let original = |id| (!self.is_copy(id)).then_some(id);
             match missing.compare(histories, ids.clone(), on_predecessor, original)? {
                 Match::Same { last, before } => {
@@ -156,7 +166,9 @@ impl Identities {
                     in_place.insert(timeline, end.unwrap_or(last).min(before - 1));
                 }
                 Match::Unknown { before, alike } => {
-                    if may_be_common || !alike.is_empty() {
+                    // A corrupt header loses only the start. A differing record shows that the ids are the predecessor's.
+                    let may_lack_start = !alike.is_empty() || (on_predecessor && before > predecessor_last);
+                    if may_be_common || may_lack_start {
                         doubtful = erased.within(ids.start..ids.end.min(before));
                     }
                     all_alike = alike;
@@ -168,7 +180,7 @@ impl Identities {
             };
             for run in self.recovered.iter().filter(overlaps) {
                 let original = |id| Some(run.original_of(Place::new(TransId::new(id)?, run.onto))?.id.get());
-                let on_predecessor = missing.predecessor == Some(run.timeline);
+                let on_predecessor = missing.start == Start::After(run.timeline);
                 match missing.compare(histories, self.copies_of(run), on_predecessor, original)? {
                     Match::Same { before, .. } => {
                         aliases.push(RecoveredRun {
@@ -220,10 +232,16 @@ impl Identities {
                     let follows_loss =
                         original.id.get() > known + 1 && (known > 0 || original.timeline() == 0);
                     let previous = record.id.previous().map_or(0, |id| old.place(id).timeline());
-                    let predecessor = (previous != place.timeline()).then_some(previous);
+                    let start = if original != place {
+                        Start::Copied
+                    } else if previous == place.timeline() {
+                        Start::SameTimeline
+                    } else {
+                        Start::After(previous)
+                    };
                     let mut first = record.to_record();
                     first.id = original.id;
-                    Missing { first, follows_loss, predecessor, appends: BTreeMap::new() }
+                    Missing { first, follows_loss, start, appends: BTreeMap::new() }
                 });
                 missing.add(original.id.get(), time, record.id.get());
             }
@@ -293,7 +311,8 @@ impl Missing {
         if time != append.time {
             // A corrupt batch header makes a time later, and loses the start of a timeline. Without that loss, the later of
             // two equal records is a retry.
-            let has_lost_start = if time > append.time { on_predecessor } else { self.predecessor.is_none() };
+            let has_lost_start =
+                if time > append.time { on_predecessor } else { self.start == Start::SameTimeline };
             return if has_lost_start && is_alike() { Verdict::Alike } else { Verdict::Different };
         }
 

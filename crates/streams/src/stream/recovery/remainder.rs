@@ -143,7 +143,15 @@ fn common_prefix(
         Some(prefix) if diverged.is_unregistered && prefix.unsealed < sealer => {
             (Prefix { end: sealer, unsealed: sealer, is_source: false }, None)
         }
-        Some(prefix) if prefix.unsealed >= shared => (Prefix { end: prefix.end.max(shared), ..prefix }, None),
+        Some(prefix) if prefix.unsealed >= shared => {
+            // Either an earlier version has sealed these records under other ids, or a log that had lost the start of its
+            // timeline has sealed its own records as these.
+            let end = prefix.end.max(shared);
+            let last = prefix.unsealed.min(table.end).get() - 1;
+            let reason = format!("its records {end} to {last} differ from the table's rows with these ids");
+            let doubt = (!prefix.is_source && end.get() <= last).then(|| Error::data_dir(reason));
+            (Prefix { end, ..prefix }, doubt)
+        }
         Some(_) => (Prefix { end: shared, unsealed: shared, is_source: false }, None),
         None => {
             // The store may have been restored to a state before these records were sealed.

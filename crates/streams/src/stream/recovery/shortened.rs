@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 
 use quantity::counted;
-use rtrans::{Reader, Record};
+use rtrans::{Reader, Record, TransId};
 
 use crate::error::Error;
 use crate::id_set::IdSet;
@@ -59,7 +59,9 @@ impl ShortenedRequests {
         let requests = self.0.iter().filter(|(_, records)| records.iter().any(|(_, is_erased)| *is_erased));
         for (&(first, end), records) in requests {
             let schema = stream.sealed_schema()?;
-            let content = |record: &Record| Content::without_drops(record, schema.as_ref());
+            let ids = records.iter().map(|(record, _)| record.id).chain(TransId::new(first));
+            let lowest = ids.min().unwrap_or(TransId::FIRST);
+            let content = |record: &Record| Content::without_drops(record, lowest, schema.as_ref());
 
             let mut groups: HashMap<Content, EqualRecords> = HashMap::new();
             for (record, is_erased) in records {
