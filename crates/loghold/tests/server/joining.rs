@@ -288,7 +288,8 @@ fn records_that_are_recovered_twice_are_not_withheld_because_their_first_ids_are
     let mut server = with_fork();
     server.restart(&sealed);
     server.wait_sealed();
-    [3, 4].into_iter().for_each(|id| server.erase("t", id));
+    server.erase("t", 3);
+    server.erase("t", 4);
     switch(&mut server, "second", "first", UNSEALED);
     switch(&mut server, "first", "second", &sealed);
     server.seal_each("t", [7]);

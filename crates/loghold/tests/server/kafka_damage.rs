@@ -298,13 +298,15 @@ fn a_returning_directory_keeps_its_log_if_a_successor_with_a_corrupt_header_has_
         server.restart(&format!("--store ./store {UNSEALED}"));
         server.append_numbers("t", [2]);
         server.copy("data", "successor");
-        [3, 4].into_iter().for_each(|number| _ = server.append_numbers("t", [number]));
+        server.append_numbers("t", [3, 4]);
         server.kill();
         server.rename("data", "first");
 
         server.rename("successor", "data");
         server.restart(&format!("--store ./store --take-over {UNSEALED}"));
-        successors.into_iter().for_each(|number| _ = server.append_numbers("t", [number]));
+        for number in successors {
+            server.append_numbers("t", [number]);
+        }
         server.kill();
         corrupt_header(&server, "data", successors[0].try_into().unwrap());
         server.restart(&format!("--store ./store {SEALED}"));
