@@ -90,6 +90,11 @@ fn the_retry_of_a_superseded_request_is_left_out_with_a_warning() {
 }
 
 #[test]
+fn a_record_is_recovered_after_an_older_value_whose_later_retry_has_not_returned() {
+    simulate_seed(1_049_939_843, Some(Ack::Disk));
+}
+
+#[test]
 fn an_erased_record_of_a_forgotten_partition_takes_no_offset_in_a_refilled_log() {
     simulate_seed(88_300_041, None);
 }

@@ -81,7 +81,7 @@ impl Model {
         for uid in own.keys() {
             let is_in_place = view.table.get(uid).is_some_and(|row| maybe_replicated.get(uid) == Some(row));
             if !is_in_place && !self.durable.contains_key(uid) && !self.erasable.contains(uid) {
-                self.check_recovered(*uid, own, &view.table);
+                self.check_recovered(*uid, own, &view);
             }
         }
         if setup.has_journal() {
@@ -96,7 +96,8 @@ impl Model {
     }
 
     /// Checks a record that only `own`, the rows of a returned directory, had. Its rivals have the same key.
-    fn check_recovered(&mut self, uid: u64, own: &Records, table: &Records) {
+    fn check_recovered(&mut self, uid: u64, own: &Records, view: &View) {
+        let View { table, times, .. } = view;
         let is_rival = |other: &&u64| **other != uid && self.keys.get(other) == self.keys.get(&uid);
         let mut rivals = self.keys.keys().filter(is_rival);
         let Some(row) = table.get(&uid) else {
@@ -114,8 +115,9 @@ impl Model {
             let is_harmless = match own.get(rival) {
                 // A rival that was acknowledged on both sides may take either place.
                 Some(old) => old.id < own[&uid].id || table[rival].id > row.id || self.resent.contains(rival),
-                // Uids are sent in order.
-                None => (*rival < uid && !self.resent.contains(rival)) || self.resent.contains(&uid),
+                None if self.resent.contains(&uid) => true,
+                // Uids are sent in order. A later retry of the rival may be in a directory that has not returned.
+                None => *rival < uid && (!self.resent.contains(rival) || times[rival] < times[&uid]),
             };
             assert!(is_harmless, "the stale uid {uid} was recovered, although uid {rival} has its key");
         }
