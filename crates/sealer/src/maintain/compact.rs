@@ -11,6 +11,7 @@ use chunk_store::{Error, Manifest, ManifestChain, Origin, Store};
 use crate::files::scratch::Scratch;
 use crate::maintain::append_times::AppendTimes;
 use crate::maintain::limits::Limits;
+use crate::maintain::repair_marker::RepairMarker;
 use crate::maintain::rewrite::{Exclude, RewriteOutcome, Run, are_mergeable};
 use crate::plan::Plan;
 use crate::seal::resume_point::ensure_same_dataset;
@@ -41,7 +42,7 @@ pub enum Compacted {
 ///
 /// # Errors
 /// [`Error::Damaged`] when a part of the store is missing or damaged; [`Error::Store`], also after too many conflicts
-/// with other writers.
+/// with other writers, or while a [`RepairMarker`] is set and the chunks have a gap.
 pub fn compact(plan: &Plan, store: &Store, compaction: Compaction) -> Result<Vec<Manifest>, Error> {
     let mut new_chunks = Vec::new();
     compact_each(plan, store, compaction, &mut |compacted| {
@@ -77,6 +78,7 @@ pub fn compact_each(
         for run in Run::split(&chain, chunks)? {
             let Some((first, last)) = run.chunks.first().zip(run.chunks.last()) else { continue };
             if run.chunks.len() >= compaction.chunks_min.max(2) {
+                RepairMarker::of(store).ensure_mergeable(&run.chunks)?;
                 let summary = AppendTimes::default().merged_summary(&chain, &run.chunks)?;
                 let outcome =
                     run.rewrite(plan, &Scratch::default(), &mut chain, Exclude::Nothing, summary)?;

@@ -1,7 +1,7 @@
 //! A table has lost a manifest between two others, and a request of `accept-loss` fails.
 
 use host::locked;
-use sealer::Loss;
+use sealer::{Compaction, Loss, compact};
 
 use super::Operator;
 use crate::AcceptLoss;
@@ -70,6 +70,11 @@ fn compaction_does_not_hide_the_gap_of_an_interrupted_repair() {
     operator.seal();
     let health = operator.owner.machine.streams.health();
     assert!(health.iter().any(|condition| condition.message.contains("accept-loss")), "{health:?}");
+
+    let (plan, table, _) =
+        operator.owner.machine.streams.find("orders").unwrap().output.plan_store_and_log().unwrap();
+    let refusal = compact(&plan, &table, Compaction { bytes_max: u64::MAX, chunks_min: 2 }).unwrap_err();
+    assert!(refusal.to_string().contains("accept-loss"), "{refusal}");
 
     assert!(operator.follow_conditions());
     operator.check();
