@@ -49,7 +49,6 @@ impl ResultWriter {
         let output = match format {
             Format::Arrow => Output::Arrow(Box::new(StreamWriter::try_new(Vec::new(), &schema)?)),
             Format::Parquet => {
-                ensure_no_interval(&schema)?;
                 let properties =
                     WriterProperties::builder().set_compression(Compression::ZSTD(ZstdLevel::default()));
                 Output::Parquet(Box::new(ArrowWriter::try_new(
@@ -80,6 +79,9 @@ impl ResultWriter {
                 writer.get_mut()
             }
             Output::Parquet(writer) => {
+                if batch.num_rows() > 0 {
+                    ensure_no_interval(&self.schema)?;
+                }
                 writer.write(&batch)?;
                 if writer.memory_size() > ROW_GROUP_BYTES {
                     writer.flush()?;

@@ -351,6 +351,7 @@ fn an_export_of_intervals_is_refused_with_a_hint_that_works() {
     for value in ["INTERVAL 1 DAY", "[INTERVAL 1 DAY]"] {
         let error = server.fail(2, &format!("query -o parquet 'SELECT 1 AS n, {value} AS pause'"));
         assert_contains(error, "the intervals of the column pause");
+        export(&server, "empty.parquet", &format!("SELECT {value} AS pause WHERE false"));
     }
     export(&server, "a.parquet", "SELECT epoch(x) AS s, x::VARCHAR AS t FROM (SELECT INTERVAL 1 DAY AS x)");
     server.run("append a a.parquet");
