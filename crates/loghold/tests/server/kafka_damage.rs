@@ -290,31 +290,80 @@ fn a_corrupt_header_of_a_timelines_only_record_does_not_revive_it() {
     assert_eq!(server.column("t", "n"), json!([1, 9]));
 }
 
+/// Returns a server whose directory `first` has the unsealed records 3 and 4. Its successor has got `requests` under the same
+/// ids, and has stopped.
+fn with_successor(requests: &[&[u64]]) -> TestServer {
+    let mut server = TestServer::start(&format!("--store ./store {SEALED}"));
+    server.seal_each("t", [1]);
+    server.restart(&format!("--store ./store {UNSEALED}"));
+    server.append_numbers("t", [2]);
+    server.copy("data", "successor");
+    server.append_numbers("t", [3]);
+    server.append_numbers("t", [4]);
+    server.kill();
+    server.rename("data", "first");
+
+    server.rename("successor", "data");
+    server.restart(&format!("--store ./store --take-over {UNSEALED}"));
+    for numbers in requests {
+        server.append_numbers("t", numbers.iter().copied());
+    }
+    server.kill();
+    server
+}
+
+fn let_first_return(server: &mut TestServer) {
+    server.restore("first");
+    server.restart(&format!("--store ./store --take-over {SEALED}"));
+    server.wait_sealed();
+}
+
 #[test]
 fn a_returning_directory_keeps_its_log_if_a_successor_with_a_corrupt_header_has_sealed_its_ids() {
-    for successors in [[5, 6], [3, 4]] {
-        let mut server = TestServer::start(&format!("--store ./store {SEALED}"));
-        server.seal_each("t", [1]);
-        server.restart(&format!("--store ./store {UNSEALED}"));
-        server.append_numbers("t", [2]);
-        server.copy("data", "successor");
-        server.append_numbers("t", [3, 4]);
-        server.kill();
-        server.rename("data", "first");
-
-        server.rename("successor", "data");
-        server.restart(&format!("--store ./store --take-over {UNSEALED}"));
-        for number in successors {
-            server.append_numbers("t", [number]);
-        }
-        server.kill();
-        corrupt_header(&server, "data", successors[0].try_into().unwrap());
+    for [first, second] in [[5, 6], [3, 4]] {
+        let mut server = with_successor(&[&[first], &[second]]);
+        corrupt_header(&server, "data", first.try_into().unwrap());
         server.restart(&format!("--store ./store {SEALED}"));
         server.seal_each("t", [9]);
 
-        server.restore("first");
-        server.restart(&format!("--store ./store --take-over {SEALED}"));
-        server.wait_sealed();
+        let_first_return(&mut server);
         assert_contains(server.log(), "set-aside");
     }
+}
+
+#[test]
+fn a_returning_directory_keeps_its_log_if_a_successor_has_lost_its_ids() {
+    let cases: [&[&[u64]]; 3] = [&[&[5, 6], &[7]], &[&[5, 6, 7], &[8]], &[&[5], &[6]]];
+    for requests in cases {
+        println!("{requests:?}");
+        let mut server = with_successor(requests);
+        zero_through_fork(&server, 5);
+        server.restart(&format!("--store ./store {SEALED}"));
+        server.run("stream accept-loss t --yes");
+        server.seal_each("t", [9]);
+
+        let_first_return(&mut server);
+        let log = server.log();
+        let (_, path) = log.split_once("its log was moved to ").unwrap();
+        let kept = server.run(&format!("log --log {}/log read", path.split([',', '\n']).next().unwrap()));
+        assert_contains(&kept.stdout, r#"{"n":3}"#);
+        assert_contains(&kept.stdout, r#"{"n":4}"#);
+    }
+}
+
+#[test]
+fn a_returning_directory_keeps_no_log_for_records_that_have_expired() {
+    let mut server = TestServer::start(&format!("--store ./store {UNSEALED}"));
+    server.append_numbers("t", [1, 2]);
+    server.copy("data", "first");
+    server.restart(&format!("--store ./store {SEALED}"));
+    server.wait_sealed();
+    server.run("stream set t expire=1s --yes");
+    wait_until("the rows have expired", || server.rows("SELECT n FROM t") == json!([]));
+    server.run("stream set t expire=never");
+    server.seal_each("t", [3]);
+
+    let_first_return(&mut server);
+    assert_eq!(server.column("t", "n"), json!([3]));
+    assert!(!server.log().contains("set-aside"), "{}", server.log());
 }

@@ -8,6 +8,7 @@ use crate::error::Error;
 use crate::id_set::IdSet;
 use crate::log::damage::append_time;
 use crate::stream::recovery::content::is_alike;
+use crate::stream::recovery::history::sealer_position;
 use crate::stream::recovery::identity::{Histories, intact_records};
 
 /// Where a diverged log differs from the stream although their timelines agree.
@@ -21,6 +22,11 @@ pub(super) struct HiddenDivergence {
 }
 
 impl HiddenDivergence {
+    /// Returns the record from which on a copy of the log has all that the comparison needs, if there is anything hidden.
+    pub(super) fn first_needed(&self) -> Option<TransId> {
+        TransId::new(self.uncertain.start).map(|first| first.previous().unwrap_or(first))
+    }
+
     /// Returns why the diverged log has to be kept. Its directory has erased the records `erased`.
     pub(super) fn doubt(&self, erased: &IdSet) -> Option<Error> {
         let Range { start, end } = self.uncertain;
@@ -51,8 +57,9 @@ pub(super) fn hidden_divergence(
     let Some(last) = last.and_then(TransId::new) else { return Ok(HiddenDivergence::default()) };
     let stored = intact_records(log, table, last.get()..last.next().get()).next().transpose()?;
     let is_last_lost = stored.is_none()
-        && matches!(log.read(last), Err(rtrans::Error::Corrupt(_)))
-        && append_time(old, last).is_some();
+        && append_time(old, last).is_some()
+        && (matches!(log.read(last), Err(rtrans::Error::Corrupt(_)))
+            || (last >= sealer_position(old)? && table.has_lost(last)));
     if !is_last_lost && stored.as_ref().and_then(has_same_time) != Some(false) {
         return Ok(HiddenDivergence::default());
     }

@@ -8,6 +8,7 @@ use sealer::first_in_step;
 
 use crate::error::Error;
 use crate::metadata::name::SEALER;
+use crate::stream::rows;
 
 #[derive(Debug)]
 pub(super) struct TableHistory {
@@ -60,6 +61,13 @@ impl TableHistory {
             None => self.first_with_other_id(log, unsealed.min(self.end))?,
         };
         Ok(Some(Prefix { end, unsealed, is_source: next.is_some() }))
+    }
+
+    /// Returns whether the table was sealed past the record `id`, which is not erased, but has no row of it. Rows expire
+    /// oldest first, so an earlier row rules that out.
+    pub(super) fn has_lost(&self, id: TransId) -> bool {
+        let has_row = |ids| rows::records(self.chain.store(), ids).next().is_some();
+        id < self.end && !has_row(id.get()..id.next().get()) && has_row(1..id.get())
     }
 }
 

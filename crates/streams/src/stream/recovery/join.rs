@@ -17,7 +17,9 @@ use sealer::Halt;
 use crate::base::Base;
 use crate::error::Error;
 use crate::stream::NamedStream;
+use crate::stream::recovery::divergence::hidden_divergence;
 use crate::stream::recovery::history::{Prefix, TableHistory, sealer_position};
+use crate::stream::recovery::identity::Histories;
 use crate::stream::recovery::legacy::has_table_ids;
 use crate::stream::recovery::loss::corrupt_ranges;
 
@@ -100,11 +102,8 @@ impl NamedStream {
     ) -> Result<(), Error> {
         let state = &self.state;
         let dir = &state.node.dir;
-        if let Some(prefix) = divergence.filter(|prefix| prefix.end < log.next_id()) {
-            // A corrupt file must be repaired before it is copied.
-            state.erasures.all()?;
-            dir.copy_to_diverged(&state.table, log, prefix.end)?;
-            self.rewind(log, table, prefix)?;
+        if let Some(prefix) = divergence {
+            self.split_at(log, table, prefix)?;
         }
         dir.begin_join(&state.table)?;
         self.merge_deletions(log.reader())?;
@@ -120,6 +119,24 @@ impl NamedStream {
                 Some(reason) => dir.set_diverged_aside(&name, &reason)?,
                 None => dir.remove_diverged(&name)?,
             }
+        }
+        Ok(())
+    }
+
+    /// Moves the records after the prefix to a diverged log. That also gets the end of the prefix, if damage may have hidden
+    /// an earlier divergence.
+    fn split_at(&self, log: &Log, table: &TableHistory, prefix: Prefix) -> Result<(), Error> {
+        let state = &self.state;
+        let histories = Histories { old: log.reader(), log: log.reader(), table, schema: None };
+        let hidden = hidden_divergence(histories, prefix.end.min(log.next_id()), &state.deletions().erased)?;
+        let first = hidden.first_needed().unwrap_or(prefix.end);
+        if first < log.next_id() {
+            // A corrupt file must be repaired before it is copied.
+            state.erasures.all()?;
+            state.node.dir.copy_to_diverged(&state.table, log, first)?;
+        }
+        if prefix.end < log.next_id() {
+            self.rewind(log, table, prefix)?;
         }
         Ok(())
     }
