@@ -309,3 +309,21 @@ fn lose_after_erasure(lost: fn(&TestServer) -> Vec<String>) {
 fn accept_loss(server: &TestServer) {
     assert_contains(server.run("stream accept-loss a --yes").stdout, "accepted");
 }
+
+#[test]
+fn no_deletion_trims_the_log_while_a_repair_is_unfinished() {
+    let hint = "run `loghold stream accept-loss a` again";
+    let server = TestServer::start(KEEP_LOG);
+    server.seal("a", r#"[{"n":1,"secret":1},{"n":2}]"#);
+    server.write(&format!("{TABLE}/upkeep/repair.json"), "{}");
+
+    assert_contains(server.fail(2, "stream erase a --where n=2 --yes"), hint);
+    server.run("stream drop-column a secret --purge-log --yes");
+    wait_until("the purge has failed", || server.run("stream show a").stdout.contains(hint));
+    assert_eq!(server.record_ids("a"), json!([1, 2]));
+
+    server.run("stream accept-loss a --yes");
+    wait_until("the log is purged", || server.record_ids("a") == json!([]));
+    server.run("stream erase a --where n=2 --yes");
+    assert_eq!(server.column("a", "n"), json!([1]));
+}

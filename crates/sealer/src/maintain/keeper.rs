@@ -519,11 +519,12 @@ impl Keeper {
         reason = "the two mean different things, and one caller takes them apart"
     )]
     fn merge(&mut self) -> Result<Option<Option<Manifest>>, Error> {
+        // Checked even if no merge is due, because nothing else reports an interrupted repair.
+        RepairMarker::of(self.chain.store()).ensure_mergeable(&self.chain.live())?;
         let Some(merge) = self.due_merge()? else { return Ok(None) };
         let live = self.chain.live();
         let chunks: Vec<_> =
             live.into_iter().take(merge.indices.end).skip(merge.indices.start).cloned().collect();
-        RepairMarker::of(self.chain.store()).ensure_mergeable(&chunks)?;
         if !self.take_from_budget(chunks.iter().map(Manifest::bytes).sum()) {
             return Ok(None);
         }

@@ -2,6 +2,8 @@
 //!
 //! Once the loss is accepted, such a gap looks like one of expired rows, and a merge across it would hide it.
 
+use std::borrow::Borrow;
+
 use chunk_store::{Error, Manifest, Store};
 
 use crate::files::stored_shape::generation;
@@ -36,12 +38,17 @@ impl RepairMarker<'_> {
     }
 
     /// Fails if a merge of these consecutive chunks could hide a gap that has yet to be filled.
-    pub(crate) fn ensure_mergeable(self, chunks: &[Manifest]) -> Result<(), Error> {
-        let is_inferred = chunks.first().and_then(generation).is_some();
-        let has_gap = chunks.array_windows().any(|[one, next]| one.last_transid + 1 < next.first_transid);
-        if is_inferred && has_gap && self.is_set()? {
-            let what = "the repair of lost manifests is unfinished: run `loghold stream accept-loss` again";
-            return Err(Error::Store { what: what.to_owned(), is_transient: false });
+    pub(crate) fn ensure_mergeable(self, chunks: &[impl Borrow<Manifest>]) -> Result<(), Error> {
+        let Some(first) = chunks.first().map(Borrow::borrow) else { return Ok(()) };
+        let has_gap = chunks
+            .array_windows()
+            .any(|[one, next]| one.borrow().last_transid + 1 < next.borrow().first_transid);
+        if generation(first).is_some() && has_gap && self.is_set()? {
+            let what = format!(
+                "the repair of lost manifests is unfinished: run `loghold stream accept-loss {}` again",
+                first.dataset
+            );
+            return Err(Error::Store { what, is_transient: false });
         }
         Ok(())
     }

@@ -66,6 +66,10 @@ impl NamedStream {
         }
 
         let _aligned = self.lock_aligned()?;
+        // The selection cannot have seen the rows that the repair brings back. An outage of the store refuses no request.
+        if let Err(refusal @ Error::Invalid(_)) = self.ensure_no_unfinished_repair() {
+            return Err(refusal);
+        }
         let log = self.log().writer()?;
         let last_id = log.next_id().get() - 1;
         self.ensure_unchanged_since(&log, as_of)?;
@@ -310,6 +314,7 @@ impl NamedStream {
             return Ok(());
         }
 
+        self.ensure_no_unfinished_repair()?;
         trim(&log, &Trim { before: Some(end.get()), ..Trim::default() })?;
         log.remove_freed_files()?;
         state.node.purge_journal(&state.table, end.get())?;

@@ -45,6 +45,17 @@ impl NamedStream {
         blocking(move || stream.unless_removed(NamedStream::find_losses)).await
     }
 
+    /// Fails if a repair of lost manifests is unfinished. Queries then miss records that only the log has.
+    pub(crate) fn ensure_no_unfinished_repair(&self) -> Result<(), Error> {
+        if RepairMarker::of(&self.state.table_store()).is_set()? {
+            return Err(Error::Invalid(format!(
+                "the repair of lost manifests is unfinished: run `loghold stream accept-loss {}` again",
+                self.name()
+            )));
+        }
+        Ok(())
+    }
+
     fn find_losses(&self) -> Result<Losses, Error> {
         self.state.merge_with_store()?;
         let journal = self.state.node.journal.as_ref().map(Journal::remote_files);

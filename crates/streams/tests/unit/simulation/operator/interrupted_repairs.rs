@@ -66,10 +66,15 @@ fn compaction_does_not_hide_the_gap_of_an_interrupted_repair() {
     };
     let mut operator = (0..1000).step_by(4).find_map(with_unfilled_gap).unwrap();
 
-    operator.add_chunks(16);
-    operator.seal();
-    let health = operator.owner.machine.streams.health();
-    assert!(health.iter().any(|condition| condition.message.contains("accept-loss")), "{health:?}");
+    for chunks in [0, 16] {
+        operator.add_chunks(chunks);
+        operator.seal();
+        let health = operator.owner.machine.streams.health();
+        assert!(
+            health.iter().any(|condition| condition.message.contains("accept-loss orders")),
+            "{health:?}"
+        );
+    }
 
     let (plan, table, _) =
         operator.owner.machine.streams.find("orders").unwrap().output.plan_store_and_log().unwrap();
