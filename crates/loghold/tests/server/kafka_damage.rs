@@ -367,3 +367,25 @@ fn a_returning_directory_keeps_no_log_for_records_that_have_expired() {
     assert_eq!(server.column("t", "n"), json!([3]));
     assert!(!server.log().contains("set-aside"), "{}", server.log());
 }
+
+#[test]
+fn a_restore_after_an_accepted_loss_sets_no_erased_record_aside() {
+    let mut server = TestServer::start(&format!("--store ./store {SEALED}"));
+    server.seal_each("t", [1, 2]);
+    server.restart(&format!("--store ./store {UNSEALED}"));
+    server.append_numbers("t", [3, 4]);
+    server.copy("data", "first");
+    server.restart(&format!("--store ./store {SEALED}"));
+    server.wait_sealed();
+    server.seal_each("t", [5]);
+    server.erase("t", 2);
+    wait_until("the log is trimmed", || server.record_ids("t") == json!([]));
+    let chunks = server.list("store/default/t/chunks");
+    server.remove(chunks.iter().find(|chunk| chunk.contains("/2-3-")).unwrap());
+    server.run("stream accept-loss t --yes");
+
+    let_first_return(&mut server);
+    assert_eq!(server.column("t", "n"), json!([1, 5]));
+    assert_contains(server.log(), "the ids 3 to 4");
+    assert!(!server.exists("data/set-aside"));
+}

@@ -19,6 +19,8 @@ pub(super) struct HiddenDivergence {
     /// The records that cannot be compared, because the stream has erased or lost those with their ids, or because only
     /// their times differ. They count as common, so that none is revived.
     uncertain: Range<u64>,
+    /// Whether the only evidence is that the table has lost the last record, as it has after any accepted loss of a chunk.
+    pub(super) is_only_lost: bool,
 }
 
 impl HiddenDivergence {
@@ -56,11 +58,10 @@ pub(super) fn hidden_divergence(
     let last = (old.first_id().get()..shared.get()).rfind(|id| !erased.contains(*id));
     let Some(last) = last.and_then(TransId::new) else { return Ok(HiddenDivergence::default()) };
     let stored = intact_records(log, table, last.get()..last.next().get()).next().transpose()?;
-    let is_last_lost = stored.is_none()
-        && append_time(old, last).is_some()
-        && (matches!(log.read(last), Err(rtrans::Error::Corrupt(_)))
-            || (last >= sealer_position(old)? && table.has_lost(last)));
-    if !is_last_lost && stored.as_ref().and_then(has_same_time) != Some(false) {
+    let is_missing = stored.is_none() && append_time(old, last).is_some();
+    let is_corrupt = is_missing && matches!(log.read(last), Err(rtrans::Error::Corrupt(_)));
+    let is_only_lost = is_missing && !is_corrupt && last >= sealer_position(old)? && table.has_lost(last);
+    if !is_corrupt && !is_only_lost && stored.as_ref().and_then(has_same_time) != Some(false) {
         return Ok(HiddenDivergence::default());
     }
 
@@ -79,11 +80,11 @@ pub(super) fn hidden_divergence(
         }
     }
     let Some(differing) = differing else {
-        return Ok(HiddenDivergence { first: None, uncertain: first..shared.get() });
+        return Ok(HiddenDivergence { first: None, uncertain: first..shared.get(), is_only_lost });
     };
 
     let end = end_of_uncertain(first..differing, erased);
-    Ok(HiddenDivergence { first: TransId::new(end), uncertain: first..end })
+    Ok(HiddenDivergence { first: TransId::new(end), uncertain: first..end, is_only_lost: false })
 }
 
 /// Returns the end of the records among `uncompared` that may be common and erased. The lost start of the timeline is at

@@ -91,7 +91,16 @@ impl NamedStream {
             Some(end) => (Prefix { end, unsealed: end, is_source: false }, None),
             None => common_prefix(&diverged, shared, table)?,
         };
-        let mut incomplete = doubt.or(hidden.doubt(&own.erased));
+        let mut hidden_doubt = hidden.doubt(&own.erased);
+        let has_deleted_values = current.deletions.purged_upto > own.purged_upto
+            || current.deletions.erased.without(&own.erased).count_in(1..shared.get()) > 0;
+        if let Some(reason) = hidden_doubt.take_if(|_| hidden.is_only_lost && has_deleted_values) {
+            tracing::warn!(
+                stream = self.name(),
+                "{reason}, but the log is not kept for them: it has erased values"
+            );
+        }
+        let mut incomplete = doubt.or(hidden_doubt);
         // Its erased ids become requests, because the table may still have their rows.
         let Deletions { purged_upto, drops, .. } = own.without_ids(prefix.end.get(), u64::MAX - 1);
         merged.deletions = current.deletions.union(&Deletions { purged_upto, drops, ..Deletions::default() });
