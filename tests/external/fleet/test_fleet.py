@@ -2,6 +2,7 @@
 and the store disappears, while every block stays readable at some worker."""
 
 import json
+import os
 import re
 import signal
 import threading
@@ -278,7 +279,8 @@ def test_a_worker_that_nobody_has_queried_knows_its_table_while_the_store_is_awa
         until(lambda: "a" in fleet.status(), "it has joined")
         fleet.run("plan")
         until(lambda: min(fleet.copies("a")) == 1, "it has all")
-        until(lambda: any(hold.data_dir.rglob("names.json")), "it has found the table")
+        # Unlike `rglob`, `walk` tolerates a staging directory that vanishes.
+        until(lambda: any("names.json" in files for _, _, files in os.walk(hold.data_dir)), "it has found the table")
         until(lambda: not any("/manifests/" in path for _, path in requests_of_a_second(minio)), "it has read the table")
         with minio.silence, urllib.request.urlopen(f"http://{serving.address}/v1/namespaces/trial/tables/records", timeout=60) as answer:
             assert json.load(answer)["metadata"]["snapshots"][0]["summary"]["total-records"] == str(BLOCKS)
