@@ -243,8 +243,8 @@ impl NamedStream {
     }
 
     /// Applies the declared types that a recovered directory has and the table lacks. Until then, queries would round the
-    /// decimals of its records, or return NULL. Unless records were appended again, a rewrite is left to the sealer, and
-    /// delays no start.
+    /// decimals of its records, or return NULL. Unless the table has yet to see records of that directory, a rewrite is
+    /// left to the sealer, and delays no start.
     pub(crate) fn apply_recovered_types(&self) -> Result<(), Error> {
         let Some(table) = self.output.outlook().map(|outlook| outlook.dataset) else { return Ok(()) };
         let lacks_types =
@@ -254,9 +254,13 @@ impl NamedStream {
         }
 
         let is_unsealed = |run: &RecoveredRun| run.after + run.copied.len() > table.last_sealed();
+        // Without a journal, records also stay in place if the other owner has sealed none.
+        let has_own_unsealed =
+            self.state.node.journal.is_none() && self.reader()?.next_id().get() > table.last_sealed() + 1;
         let needs_rewrite =
             |shape: Shape| self.pins_missing_in(&shape).iter().any(|pin| shape.is_rewritten_by(pin));
-        if self.state.metadata().recovered.iter().any(is_unsealed)
+        if has_own_unsealed
+            || self.state.metadata().recovered.iter().any(is_unsealed)
             || !self.sealed_schema()?.is_some_and(needs_rewrite)
         {
             self.apply_declared_pins()?;

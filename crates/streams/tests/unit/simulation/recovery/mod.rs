@@ -72,6 +72,8 @@ fn recovered_records_have_their_declared_types_before_the_sealer_runs() {
     simulate_seed(468_948_412, None);
     // These types need a rewrite.
     simulate_seed(1_612_449_292, Some(Ack::Disk));
+    // Both: the other owner has removed a pin that hid the types.
+    simulate_seed(2_122_258_505, None);
 }
 
 #[test]
