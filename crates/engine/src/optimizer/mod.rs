@@ -28,6 +28,7 @@ mod top_k;
 mod top_rows;
 mod utc_times;
 mod windows;
+mod zoned_literals;
 
 use std::sync::Arc;
 

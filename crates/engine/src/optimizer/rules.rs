@@ -17,6 +17,7 @@ use crate::optimizer::filter_pushdown::CheckFilterPushdown;
 use crate::optimizer::null_safe_joins::SkipNullSafeJoins;
 use crate::optimizer::projection_pushdown::CheckProjectionPushdown;
 use crate::optimizer::subqueries::{Decorrelate, SubqueryKind};
+use crate::optimizer::zoned_literals::CheckZonedLiterals;
 
 type LogicalRule = Arc<dyn OptimizerRule + Send + Sync>;
 type PhysicalRule = Arc<dyn PhysicalOptimizerRule + Send + Sync>;
@@ -47,7 +48,7 @@ const LOGICAL: [Entry<LogicalRule>; 26] = [
     ("eliminate_aggregate_distinct", on),
     ("single_distinct_aggregation_to_group_by", on),
     ("eliminate_group_by_constant", on),
-    ("common_sub_expression_eliminate", on),
+    ("common_sub_expression_eliminate", |rule| vec![Arc::new(CheckZonedLiterals(rule))]),
     ("extract_leaf_expressions", on),
     ("push_down_leaf_projections", on),
     ("optimize_projections", without_dependencies),
