@@ -19,7 +19,7 @@ use datafusion::logical_expr::{
 use datafusion::optimizer::AnalyzerRule;
 
 use crate::dialect::comparisons::Operand;
-use crate::dialect::temporal::{INTERVAL, interval_key};
+use crate::dialect::temporal::{INTERVAL, interval_key, replan_at_time_zone};
 use crate::dialect::time_range::in_microseconds;
 
 /// The functions whose arguments get one type.
@@ -71,7 +71,11 @@ fn unify_expressions(mut plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> 
 /// Applies the rule to one expression. A planner hook needs this if its translation depends on the final type.
 pub(super) fn unify_expression(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     expr.transform_up(|mut expr| {
-        let has_changed = !is_real_arithmetic(&expr, schema) && unify(merged_values(&mut expr), schema);
+        if let Some(replanned) = replan_at_time_zone(&expr, schema)? {
+            return Ok(Transformed::yes(replanned));
+        }
+        let mut has_changed = keep_local_time(&mut expr, schema);
+        has_changed |= !is_real_arithmetic(&expr, schema) && unify(merged_values(&mut expr), schema);
         Ok(Transformed::new_transformed(expr, has_changed))
     })
 }
@@ -129,8 +133,27 @@ fn convert(operand: &Operand, all: &[Operand]) -> Option<Expr> {
         duration @ DataType::Duration(_) if all.iter().any(|other| other.data_type == INTERVAL) => {
             Some(interval_key(operand.expr.clone(), duration))
         }
-        _ => in_microseconds(operand, all),
+        _ => in_microseconds(operand, all).or_else(|| date_as_instant(operand, all)),
     }
+}
+
+/// Casts a date beside a `TIMESTAMPTZ` to that type, because `DataFusion` would drop the time zone of both.
+fn date_as_instant(operand: &Operand, all: &[Operand]) -> Option<Expr> {
+    let zoned = all.iter().find(|other| matches!(other.data_type, DataType::Timestamp(_, Some(_))))?;
+    (operand.data_type == DataType::Date32).then(|| cast(operand.expr.clone(), zoned.data_type.clone()))
+}
+
+/// Lets `nullif` of a local time and a `TIMESTAMPTZ` return a local time. Returns whether the call has changed.
+fn keep_local_time(expr: &mut Expr, schema: &DFSchema) -> bool {
+    if let Expr::ScalarFunction(call) = expr
+        && let ("nullif", [value, other]) = (call.func.name(), call.args.as_mut_slice())
+        && let Ok(DataType::Timestamp(_, None)) = value.get_type(schema)
+        && let Ok(DataType::Timestamp(unit, Some(_))) = other.get_type(schema)
+    {
+        *other = cast(other.clone(), DataType::Timestamp(unit, None));
+        return true;
+    }
+    false
 }
 
 /// `has_new_types` says that the types of the inputs may have changed.
