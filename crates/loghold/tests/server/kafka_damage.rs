@@ -298,8 +298,7 @@ fn with_successor(requests: &[&[u64]]) -> TestServer {
     server.restart(&format!("--store ./store {UNSEALED}"));
     server.append_numbers("t", [2]);
     server.copy("data", "successor");
-    server.append_numbers("t", [3]);
-    server.append_numbers("t", [4]);
+    server.append_numbers("t", [3, 4]);
     server.kill();
     server.rename("data", "first");
 
