@@ -22,7 +22,7 @@ use engine_rows::{
     percentile_function, query_error,
 };
 
-use crate::dialect::common_types::unify_expression;
+use crate::dialect::common_types::with_final_type;
 use crate::dialect::comparisons::Operand;
 use crate::dialect::json_path::plan_json_call;
 use crate::dialect::projected_subqueries::name_subqueries;
@@ -69,7 +69,7 @@ impl ExprPlanner for CallPlanner {
                 Some(temporal::date_diff(unit.clone(), operand(start), operand(end))?)
             }
             ("timezone", [zone, time]) => {
-                let time = unify_expression(time.clone(), schema)?.data;
+                let time = with_final_type(time.clone(), schema)?;
                 Some(temporal::at_time_zone(zone.clone(), operand(&time))?)
             }
             // `DataFusion` would give the date nanoseconds, which end in the year 2262.

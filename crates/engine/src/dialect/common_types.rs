@@ -2,8 +2,10 @@
 //!
 //! `DataFusion` would round a double to a decimal with 15 places, and fail at a NaN or a large value. It would also turn
 //! the difference of two timestamps into an interval without days, and give a date more precision than its year allows.
-//! This rule changes types, so it runs before all others.
+//! This rule changes types, so it runs before all others. The planner hooks translate by type, so it also runs on each
+//! table before the query that reads it is planned.
 
+use std::mem;
 use std::sync::Arc;
 
 use datafusion::arrow::datatypes::DataType;
@@ -19,7 +21,7 @@ use datafusion::logical_expr::{
 use datafusion::optimizer::AnalyzerRule;
 
 use crate::dialect::comparisons::Operand;
-use crate::dialect::temporal::{INTERVAL, interval_key, replan_at_time_zone};
+use crate::dialect::temporal::{INTERVAL, interval_key};
 use crate::dialect::time_range::in_microseconds;
 
 /// The functions whose arguments get one type.
@@ -34,17 +36,42 @@ impl AnalyzerRule for CommonTypes {
     }
 
     fn analyze(&self, plan: LogicalPlan, _: &ConfigOptions) -> Result<LogicalPlan> {
-        let mut has_changed = false;
-        let rewritten = plan.transform_up_with_subqueries(|node| {
-            let node = match node {
-                LogicalPlan::Union(union) => unify_union(union, has_changed)?,
-                node => unify_expressions(node)?,
-            };
-            has_changed |= node.transformed;
-            if has_changed { node.data.recompute_schema().map(Transformed::yes) } else { Ok(node) }
-        })?;
-        Ok(rewritten.data)
+        with_final_types(plan)
     }
+}
+
+pub(super) fn with_final_types(plan: LogicalPlan) -> Result<LogicalPlan> {
+    let mut has_changed = false;
+    let rewritten = plan.transform_up_with_subqueries(|node| {
+        let node = match node {
+            LogicalPlan::Union(union) => unify_union(union, has_changed)?,
+            node => unify_expressions(node)?,
+        };
+        has_changed |= node.transformed;
+        if has_changed { node.data.recompute_schema().map(Transformed::yes) } else { Ok(node) }
+    })?;
+    Ok(rewritten.data)
+}
+
+/// Applies the rule to one expression. A planner hook needs this if its translation depends on the final type.
+pub(super) fn with_final_type(expr: Expr, schema: &DFSchema) -> Result<Expr> {
+    let expr = expr.transform_up(|mut expr| {
+        if let Expr::ScalarSubquery(query) = &mut expr {
+            query.subquery = Arc::new(with_final_types(LogicalPlan::clone(&query.subquery))?);
+        }
+        Ok(Transformed::yes(expr))
+    })?;
+    Ok(unify_expression(expr.data, schema)?.data)
+}
+
+/// Applies the rule to a column of `VALUES`, before `DataFusion` hides its types behind casts.
+pub(super) fn unify_column(mut values: Vec<Expr>) -> Result<Vec<Expr>> {
+    let schema = DFSchema::empty();
+    for value in &mut values {
+        *value = with_final_type(mem::take(value), &schema)?;
+    }
+    unify(values.iter_mut().collect(), &schema);
+    Ok(values)
 }
 
 fn unify_expressions(mut plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> {
@@ -68,12 +95,8 @@ fn unify_expressions(mut plan: LogicalPlan) -> Result<Transformed<LogicalPlan>> 
     Ok(rewritten)
 }
 
-/// Applies the rule to one expression. A planner hook needs this if its translation depends on the final type.
-pub(super) fn unify_expression(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
+fn unify_expression(expr: Expr, schema: &DFSchema) -> Result<Transformed<Expr>> {
     expr.transform_up(|mut expr| {
-        if let Some(replanned) = replan_at_time_zone(&expr, schema)? {
-            return Ok(Transformed::yes(replanned));
-        }
         let mut has_changed = keep_local_time(&mut expr, schema);
         has_changed |= !is_real_arithmetic(&expr, schema) && unify(merged_values(&mut expr), schema);
         Ok(Transformed::new_transformed(expr, has_changed))
@@ -139,8 +162,11 @@ fn convert(operand: &Operand, all: &[Operand]) -> Option<Expr> {
 
 /// Casts a date beside a `TIMESTAMPTZ` to that type, because `DataFusion` would drop the time zone of both.
 fn date_as_instant(operand: &Operand, all: &[Operand]) -> Option<Expr> {
+    if operand.data_type != DataType::Date32 {
+        return None;
+    }
     let zoned = all.iter().find(|other| matches!(other.data_type, DataType::Timestamp(_, Some(_))))?;
-    (operand.data_type == DataType::Date32).then(|| cast(operand.expr.clone(), zoned.data_type.clone()))
+    Some(cast(operand.expr.clone(), zoned.data_type.clone()))
 }
 
 /// Lets `nullif` of a local time and a `TIMESTAMPTZ` return a local time. Returns whether the call has changed.

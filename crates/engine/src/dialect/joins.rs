@@ -18,6 +18,7 @@ use engine_rows::query_error;
 
 use crate::catalog::hidden_columns;
 use crate::dialect::asof;
+use crate::dialect::common_types::with_final_types;
 use crate::dialect::outputs::rename_columns;
 use crate::dialect::parser::fill_template;
 use crate::dialect::planner::SelectPlanner;
@@ -113,7 +114,7 @@ impl SelectPlanner {
             }
             _ => None,
         };
-        let mut plan = context.plan(factor)?;
+        let mut plan = with_final_types(context.plan(factor)?)?;
         let hidden = hidden_columns(&plan);
         let is_scalar = is_function || plan.schema().has_column_with_unqualified_name(SCALAR_COLUMN);
         if let Some(alias) = alias {
@@ -138,7 +139,9 @@ impl SelectPlanner {
             // `DataFusion` plans a lateral subquery only as part of a join.
             let both = nested_join(self.as_table(left.plan.clone()), new_join(join.relation, CROSS_JOIN));
             match self.within(&Arc::new(left.scope.clone()), || context.plan(both))? {
-                LogicalPlan::Join(both) => Input::new(marked_as_lateral(Arc::unwrap_or_clone(both.right))?),
+                LogicalPlan::Join(both) => {
+                    Input::new(marked_as_lateral(with_final_types(Arc::unwrap_or_clone(both.right))?)?)
+                }
                 _ => return internal_err!("a lateral join is no join"),
             }
         };

@@ -48,6 +48,7 @@ mod temporal;
 mod time_range;
 mod udf;
 mod unsupported;
+mod values;
 mod volatility;
 mod walk;
 mod wildcards;

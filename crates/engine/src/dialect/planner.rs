@@ -22,6 +22,7 @@ use datafusion::sql::sqlparser::ast::{
 };
 
 use crate::dialect::binder::Binder;
+use crate::dialect::common_types::{unify_column, with_final_types};
 use crate::dialect::outputs::{rename_columns, select_keys_beside_unnest, with_final_names, without_columns};
 use crate::dialect::parser::parse_select;
 use crate::dialect::postgres::plan_set_operation;
@@ -32,6 +33,7 @@ use crate::dialect::syntax::{
     as_path, call_of, contains, derived_table, field_access, is_subquery, query_of, select_all,
     set_operations, single_table, table_alias,
 };
+use crate::dialect::values::plan_values;
 use crate::dialect::walk::{Visitor, walk};
 use crate::ipc::locked;
 use crate::optimizer::hide_dependencies;
@@ -56,7 +58,7 @@ impl RelationPlanner for SelectPlanner {
     ) -> Result<RelationPlanning> {
         let plan = match relation {
             TableFactor::TableFunction { expr: Expr::Subquery(body), alias: Some(_) } => {
-                wrapped_cte_body(context.plan(derived_table(body, None))?)?
+                wrapped_cte_body(with_final_types(context.plan(derived_table(body, None))?)?)?
             }
             TableFactor::TableFunction { expr: Expr::Subquery(query), .. } => {
                 self.plan_query(query, context)?
@@ -89,6 +91,8 @@ impl SelectPlanner {
                 self.unify_spellings(body, &mut Vec::new(), context)?;
             } else if semantics == Semantics::Postgres {
                 return plan_set_operation(*query.body, context);
+            } else if let SetExpr::Values(values) = &mut **body {
+                return plan_values(mem::take(&mut values.rows), context, unify_column);
             }
             return context.plan(derived_table(query, None));
         };
@@ -247,9 +251,11 @@ impl Visitor for Preparer {
 
     /// Moves the `ORDER BY` to the inner `SELECT`, whose tables it may refer to. A set operation gets a `SELECT` for that.
     fn leave_query(&mut self, query: &mut Query) -> Result<()> {
-        let needs_common_types = self.semantics == Semantics::Postgres
-            && matches!(*query.body, SetExpr::SetOperation { .. } | SetExpr::Values(_))
-            && !self.recursive_ctes.contains(&ptr::from_ref(query));
+        let needs_common_types = match *query.body {
+            SetExpr::Values(_) => true,
+            SetExpr::SetOperation { .. } => self.semantics == Semantics::Postgres,
+            _ => false,
+        } && !self.recursive_ctes.contains(&ptr::from_ref(query));
         if !matches!(*query.body, SetExpr::Select(_))
             && (query.order_by.is_some() || has_union_by_name(&query.body) || needs_common_types)
         {

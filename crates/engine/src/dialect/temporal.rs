@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use datafusion::arrow::array::{AsArray, IntervalMonthDayNanoArray};
 use datafusion::arrow::datatypes::{DataType, IntervalUnit, TimeUnit};
-use datafusion::common::DFSchema;
 use datafusion::error::Result;
 use datafusion::functions::datetime::timezone;
 use datafusion::logical_expr::{Expr, cast};
@@ -14,8 +13,6 @@ use engine_rows::{is_string, parse_interval as parse, query_error, sql_type_name
 use crate::dialect::comparisons::Operand;
 use crate::dialect::parser::{fill_template, parse_expr};
 use crate::dialect::udf::from_kernel;
-
-const AT_TIME_ZONES: &str = "at_time_zones";
 
 pub(super) const INTERVAL: DataType = DataType::Interval(IntervalUnit::MonthDayNano);
 
@@ -165,27 +162,10 @@ pub(super) fn at_time_zone(zone: Expr, time: Operand) -> Result<Expr> {
         DataType::Timestamp(_, Some(_)) => (in_utc(TimeUnit::Microsecond), LOCAL_TIMESTAMP),
         _ => (LOCAL_TIMESTAMP, in_utc(TimeUnit::Microsecond)),
     };
-    let function = from_kernel(AT_TIME_ZONES, [DataType::Utf8, input.clone()], output, |[zones, times]| {
+    let function = from_kernel("at_time_zones", [DataType::Utf8, input.clone()], output, |[zones, times]| {
         engine_rows::at_time_zones(zones.as_string(), times)
     });
     Ok(function.call(vec![zone, to_timestamp(time, input, "AT TIME ZONE")?]))
-}
-
-/// Plans `AT TIME ZONE` with a column of zones again, if its operand has since gained or lost a time zone.
-pub(super) fn replan_at_time_zone(expr: &Expr, schema: &DFSchema) -> Result<Option<Expr>> {
-    let Expr::ScalarFunction(call) = expr else { return Ok(None) };
-    let (AT_TIME_ZONES, [zone, Expr::Cast(input)]) = (call.func.name(), call.args.as_slice()) else {
-        return Ok(None);
-    };
-    let time = Operand::new(Expr::clone(&input.expr), schema);
-    match (&time.data_type, input.field.data_type()) {
-        (DataType::Timestamp(_, actual), DataType::Timestamp(_, planned))
-            if actual.is_some() != planned.is_some() =>
-        {
-            at_time_zone(zone.clone(), time).map(Some)
-        }
-        _ => Ok(None),
-    }
 }
 
 fn to_timestamp(time: Operand, timestamp: DataType, form: &str) -> Result<Expr> {

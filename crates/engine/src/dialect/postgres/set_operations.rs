@@ -4,7 +4,7 @@ use datafusion::common::DFSchema;
 use datafusion::error::Result;
 use datafusion::logical_expr::planner::RelationPlannerContext;
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder};
-use datafusion::sql::sqlparser::ast::{SetExpr, SetOperator, SetQuantifier, Values};
+use datafusion::sql::sqlparser::ast::{SetExpr, SetOperator, SetQuantifier};
 use engine_rows::is_string;
 use engine_rows::postgres::sql_error;
 
@@ -12,6 +12,7 @@ use crate::dialect::comparisons::Operand;
 use crate::dialect::postgres::casts::{converted, operand, to_numeric};
 use crate::dialect::postgres::common_types::{common_type, merged};
 use crate::dialect::syntax::{derived_table, query_of};
+use crate::dialect::values::plan_values;
 
 pub(in crate::dialect) fn plan_set_operation(
     mut body: SetExpr,
@@ -24,7 +25,7 @@ pub(in crate::dialect) fn plan_set_operation(
         body = *left;
     }
     let mut plan = match body {
-        SetExpr::Values(values) => plan_values(values, context)?,
+        SetExpr::Values(values) => plan_values(values.rows, context, merged_column)?,
         other => context.plan(derived_table(query_of(other), None))?,
     };
     while let Some((op, quantifier, right)) = operations.pop() {
@@ -86,22 +87,8 @@ fn with_columns(plan: LogicalPlan, values: Vec<Expr>) -> Result<LogicalPlan> {
     LogicalPlanBuilder::from(plan).project(named)?.build()
 }
 
-fn plan_values(values: Values, context: &mut dyn RelationPlannerContext) -> Result<LogicalPlan> {
+fn merged_column(values: Vec<Expr>) -> Result<Vec<Expr>> {
     let schema = DFSchema::empty();
-    let mut rows = vec![Vec::new(); values.rows.len()];
-    let mut columns = vec![Vec::new(); values.rows.first().map_or(0, |row| row.content.len())];
-    for row in values.rows {
-        if row.content.len() != columns.len() {
-            return Err(sql_error("42601", "VALUES lists must all be the same length"));
-        }
-        for (column, value) in columns.iter_mut().zip(row.content) {
-            column.push(operand(context.sql_to_expr(value, &schema)?, &schema));
-        }
-    }
-    for column in columns {
-        for (row, value) in rows.iter_mut().zip(merged(column, "VALUES")?) {
-            row.push(value.expr);
-        }
-    }
-    LogicalPlanBuilder::values(rows)?.build()
+    let operands = values.into_iter().map(|value| operand(value, &schema)).collect();
+    Ok(merged(operands, "VALUES")?.into_iter().map(|value| value.expr).collect())
 }
