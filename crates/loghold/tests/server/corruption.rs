@@ -313,17 +313,23 @@ fn accept_loss(server: &TestServer) {
 #[test]
 fn no_deletion_trims_the_log_while_a_repair_is_unfinished() {
     let hint = "run `loghold stream accept-loss a` again";
-    let server = TestServer::start(KEEP_LOG);
-    server.seal("a", r#"[{"n":1,"secret":1},{"n":2}]"#);
+    let mut server = with_first_epoch();
+    server.seal_each("a", [2]);
+    let lost = server.numbered("a", "manifests").pop().unwrap();
+    server.seal("a", r#"{"n":3,"secret":1}"#);
+    server.kill();
+    server.remove(&lost);
     server.write(&format!("{TABLE}/upkeep/repair.json"), "{}");
+    server.run(&format!("store accept-loss {} --yes", server.url(TABLE)));
+    server.restart(KEEP_LOG);
 
-    assert_contains(server.fail(2, "stream erase a --where n=2 --yes"), hint);
+    assert_contains(server.fail(2, "stream erase a --where n=3 --yes"), hint);
     server.run("stream drop-column a secret --purge-log --yes");
     wait_until("the purge has failed", || server.run("stream show a").stdout.contains(hint));
-    assert_eq!(server.record_ids("a"), json!([1, 2]));
+    assert_eq!(server.record_ids("a"), json!([1, 2, 3]));
 
     server.run("stream accept-loss a --yes");
     wait_until("the log is purged", || server.record_ids("a") == json!([]));
-    server.run("stream erase a --where n=2 --yes");
-    assert_eq!(server.column("a", "n"), json!([1]));
+    server.run("stream erase a --where n=3 --yes");
+    assert_eq!(server.column("a", "n"), json!([1, 2]));
 }

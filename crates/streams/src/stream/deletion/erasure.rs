@@ -9,6 +9,7 @@ use std::time::Duration;
 use host::locked;
 use quantity::counted;
 use rtrans::{Likeness, Log, Place, TransId};
+use sealer::Dataset;
 
 use crate::error::{Error, Limit, WrongLog};
 use crate::id_set::IdSet;
@@ -66,8 +67,11 @@ impl NamedStream {
         }
 
         let _aligned = self.lock_aligned()?;
-        // The selection cannot have seen the rows that the repair brings back. An outage of the store refuses no request.
-        if let Err(refusal @ Error::Invalid(_)) = self.ensure_no_unfinished_repair() {
+        // The selection cannot have seen the rows that a repair brings back into a gap. Without one, no request waits for the
+        // store, and an outage refuses none.
+        if output.outlook().is_some_and(|outlook| has_gap(&outlook.dataset))
+            && let Err(refusal @ Error::Invalid(_)) = self.ensure_no_unfinished_repair()
+        {
             return Err(refusal);
         }
         let log = self.log().writer()?;
@@ -389,4 +393,8 @@ impl NamedStream {
     fn now(&self) -> Duration {
         self.state.node.clock.monotonic()
     }
+}
+
+fn has_gap(table: &Dataset) -> bool {
+    table.shared_chunks().array_windows().any(|[one, next]| one.last_transid + 1 < next.first_transid)
 }

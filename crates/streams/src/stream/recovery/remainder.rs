@@ -97,7 +97,7 @@ impl NamedStream {
         if let Some(reason) = hidden_doubt.take_if(|_| hidden.is_only_lost && has_deleted_values) {
             tracing::warn!(
                 stream = self.name(),
-                "{reason}, but the log is not kept for them: it has erased values"
+                "{reason}, but the log is not kept for them: it may have erased values"
             );
         }
         let mut incomplete = doubt.or(hidden_doubt);
