@@ -9,6 +9,7 @@ use datafusion::sql::sqlparser::ast::{
     DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
     FunctionArguments, Ident, ObjectName, Statement, Value,
 };
+use engine_rows::query_error;
 
 use crate::dialect::operators;
 use crate::dialect::parser::fill_template;
@@ -66,6 +67,9 @@ pub(super) const DATE_PARTS: [(&str, &str); 16] = [
     ("microsecond", "microsecond"),
 ];
 
+/// The formats of `to_char` for the difference of two timestamps.
+const DURATION_FORMATS: [&str; 2] = ["ISO8601", "pretty"];
+
 /// The names of all scalar functions. `DataFusion` ignores the clauses of an aggregate in a call of one of them.
 static SCALAR_FUNCTIONS: LazyLock<HashSet<String>> = LazyLock::new(|| {
     let functions = [SessionStateDefaults::default_scalar_functions(), super::functions()].concat();
@@ -108,6 +112,9 @@ fn expand_expr(expr: &mut Expr) -> Result<()> {
     let Expr::Function(function) = expr else { return operators::expand(expr) };
     let lowercase = function.name.to_string().to_lowercase();
     let mut name = lowercase.as_str();
+    if matches!(name, "to_char" | "date_format") {
+        ensure_format_has_codes(name, function)?;
+    }
     if let Some((_, target)) = FUNCTION_ALIASES.iter().find(|(alias, _)| *alias == name) {
         function.name = ObjectName::from(vec![Ident::new(*target)]);
         name = target;
@@ -126,6 +133,19 @@ fn expand_expr(expr: &mut Expr) -> Result<()> {
         return Err(invalid_query(format!(
             "{lowercase} is not an aggregate, and takes no DISTINCT, ORDER BY, FILTER, IGNORE NULLS or OVER"
         )));
+    }
+    Ok(())
+}
+
+/// Rejects a format of another dialect, such as `YYYY-MM-DD`, which `DataFusion` would return as the value of each row.
+fn ensure_format_has_codes(name: &str, call: &Function) -> Result<()> {
+    if let Some([_, Expr::Value(format)]) = positional_arguments(call).as_deref()
+        && let Value::SingleQuotedString(format) = &format.value
+        && !format.contains('%')
+        && !DURATION_FORMATS.iter().any(|known| known.eq_ignore_ascii_case(format))
+    {
+        let message = format!("the format '{format}' of {name} has no % code");
+        return Err(query_error(message, "write it as for strftime, as in '%Y-%m-%d %H:%M:%S'"));
     }
     Ok(())
 }

@@ -36,7 +36,7 @@ const FUNCTIONS: [(&str, &str); 10] = [
     ("histogram", "write SELECT x, count(*) … GROUP BY x"),
     ("last_day", "write (date_trunc('month', x) + INTERVAL '1 month' - INTERVAL '1 day')::DATE"),
     ("list_aggregate", "write a subquery, as in (SELECT sum(x) FROM unnest(numbers) t(x))"),
-    ("mode", "write (SELECT x FROM … GROUP BY x ORDER BY count(*) DESC LIMIT 1)"),
+    ("mode", "write (SELECT x FROM … WHERE x IS NOT NULL GROUP BY x ORDER BY count(*) DESC LIMIT 1)"),
     ("product", "for positive values, write exp(sum(ln(x)))"),
     ("typeof", "write arrow_typeof(x), or DESCRIBE before the query"),
 ];
