@@ -64,13 +64,16 @@ pub(super) fn with_final_type(expr: Expr, schema: &DFSchema) -> Result<Expr> {
     Ok(unify_expression(expr.data, schema)?.data)
 }
 
-/// Applies the rule to a column of `VALUES`, before `DataFusion` hides its types behind casts.
+/// Gives the dates and timestamps in a column of `VALUES` one type, before `DataFusion` hides theirs behind casts.
 pub(super) fn unify_column(mut values: Vec<Expr>) -> Result<Vec<Expr>> {
     let schema = DFSchema::empty();
     for value in &mut values {
         *value = with_final_type(mem::take(value), &schema)?;
     }
-    unify(values.iter_mut().collect(), &schema);
+    // A number such as `2 * 1.5` must not turn a column of decimals into doubles.
+    if values.iter().any(|value| matches!(value.get_type(&schema), Ok(DataType::Timestamp(..)))) {
+        unify(values.iter_mut().collect(), &schema);
+    }
     Ok(values)
 }
 

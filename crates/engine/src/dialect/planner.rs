@@ -251,11 +251,12 @@ impl Visitor for Preparer {
 
     /// Moves the `ORDER BY` to the inner `SELECT`, whose tables it may refer to. A set operation gets a `SELECT` for that.
     fn leave_query(&mut self, query: &mut Query) -> Result<()> {
-        let needs_common_types = match *query.body {
-            SetExpr::Values(_) => true,
-            SetExpr::SetOperation { .. } => self.semantics == Semantics::Postgres,
-            _ => false,
-        } && !self.recursive_ctes.contains(&ptr::from_ref(query));
+        let needs_common_types = self.semantics == Semantics::Postgres
+            && matches!(*query.body, SetExpr::SetOperation { .. } | SetExpr::Values(_))
+            && !self.recursive_ctes.contains(&ptr::from_ref(query));
+        if !needs_common_types {
+            values_through_hook(&mut query.body)?;
+        }
         if !matches!(*query.body, SetExpr::Select(_))
             && (query.order_by.is_some() || has_union_by_name(&query.body) || needs_common_types)
         {
@@ -284,6 +285,22 @@ impl Visitor for Preparer {
 /// Builds `SELECT * FROM TABLE((body))`.
 fn through_hook(body: SetExpr) -> Result<Select> {
     select_all(single_table(TableFactor::TableFunction { expr: Expr::Subquery(query_of(body)), alias: None }))
+}
+
+/// Hands each `VALUES` of a query's body to the hook, also as an operand of a set operation.
+fn values_through_hook(body: &mut SetExpr) -> Result<()> {
+    let mut operands = vec![body];
+    while let Some(operand) = operands.pop() {
+        match operand {
+            SetExpr::SetOperation { left, right, .. } => operands.extend([&mut **left, &mut **right]),
+            SetExpr::Values(_) => {
+                let select = through_hook(operand.clone())?;
+                *operand = SetExpr::Select(Box::new(through_hook(SetExpr::Select(Box::new(select)))?));
+            }
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 fn has_union_by_name(body: &SetExpr) -> bool {
