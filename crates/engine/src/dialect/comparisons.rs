@@ -136,10 +136,15 @@ impl Operand {
 
     /// Returns this operand, coerced for arithmetic with `other`.
     pub(super) fn coerce_for_arithmetic(&self, other: &Operand) -> Expr {
-        // Cast a date to a timestamp before adding or subtracting an interval. Otherwise the result would be a date,
-        // without the interval's hours.
-        if self.data_type == DataType::Date32 && is_interval(&other.data_type) {
-            return cast(self.expr.clone(), DataType::Timestamp(TimeUnit::Microsecond, None));
+        // Give a date or a coarse timestamp microseconds before adding or subtracting an interval. Otherwise the result
+        // would keep its type, and lose the interval's hours or fractions.
+        let zone = match &self.data_type {
+            DataType::Date32 => Some(None),
+            DataType::Timestamp(TimeUnit::Second | TimeUnit::Millisecond, zone) => Some(zone.clone()),
+            _ => None,
+        };
+        if let Some(zone) = zone.filter(|_| is_interval(&other.data_type)) {
+            return cast(self.expr.clone(), DataType::Timestamp(TimeUnit::Microsecond, zone));
         }
         match self.as_exact_decimal() {
             Some(exact) if other.data_type.is_decimal() => exact,
