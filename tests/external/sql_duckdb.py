@@ -88,6 +88,16 @@ def with_plain_interval_keys(phrase: Phrase) -> Phrase:
     return dataclasses.replace(phrase, template=f"SELECT any_value({key}){found['middle']} GROUP BY {key} {found['end']}")
 
 
+def interpolated(call: str, fraction: float, rest: str) -> str:
+    """Spells a percentile of decimals without doubles, which lack the places of a large value. It rounds toward zero."""
+    values = f"list_sort(list_filter(list(CAST(<number#1> AS DECIMAL(38, 15))){rest}, lambda v: v IS NOT NULL))"
+    position = f"((len({values}) - 1) * {fraction:.2f} + 1)"
+    low, high = (f"{values}[{rounding}({position})::INTEGER]" for rounding in ("floor", "ceil"))
+    exact = f"({low} + ({high} - {low}) * ({position} % 1)::DECIMAL(3, 2))"
+    unit = f"('1e-' || rtrim(split_part(typeof({call}), ',', 2), ')'))::DECIMAL(38, 17)"
+    return f"CAST({exact} - {exact} % {unit} AS DECIMAL(38, 15))"
+
+
 def with_own_percentiles(phrase: Phrase) -> Phrase:
     """Turns months into days, and rounds decimals with places toward zero. DuckDB rounds a wide decimal down, so a negative result is mirrored."""
 
@@ -98,7 +108,9 @@ def with_own_percentiles(phrase: Phrase) -> Phrase:
         # DuckDB interpolates with doubles. Between two integers, the exact result has no more places than the fraction.
         places = len(str(fraction).partition(".")[2])
         exact = f"round(quantile_cont(CAST(<number#1> AS DECIMAL(38, 15)), {fraction}){rest}, {places})"
-        return f"if(typeof({call[0]}) LIKE '%,0)', CAST({exact} AS DECIMAL(38, 15)), {rounded})"
+        is_wide = f"typeof({call[0]}) LIKE 'DECIMAL%' AND abs({call[0]}) >= 1e12"
+        with_places = f"if({is_wide}, {interpolated(call[0], fraction, rest)}, {rounded})"
+        return f"if(typeof({call[0]}) LIKE '%,0)', CAST({exact} AS DECIMAL(38, 15)), {with_places})"
 
     template, parts = phrase.template, phrase.parts
     if template.startswith("<statistic>") and parts[0].template.startswith(("median", "quantile_cont")):
