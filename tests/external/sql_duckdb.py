@@ -89,13 +89,16 @@ def with_plain_interval_keys(phrase: Phrase) -> Phrase:
 
 
 def interpolated(call: str, fraction: float, rest: str) -> str:
-    """Spells a percentile of decimals without doubles, which lack the places of a large value. It rounds toward zero."""
+    """Spells a percentile of large decimals, whose last digits DuckDB misses. With places it is exact and rounds toward zero, and else a double."""
     values = f"list_sort(list_filter(list(CAST(<number#1> AS DECIMAL(38, 15))){rest}, lambda v: v IS NOT NULL))"
     position = f"((len({values}) - 1) * {fraction:.2f} + 1)"
     low, high = (f"{values}[{rounding}({position})::INTEGER]" for rounding in ("floor", "ceil"))
-    exact = f"({low} + ({high} - {low}) * ({position} % 1)::DECIMAL(3, 2))"
+    weight = f"({position} % 1)::DECIMAL(3, 2)"
+    exact = f"({low} + ({high} - {low}) * {weight})"
     unit = f"('1e-' || rtrim(split_part(typeof({call}), ',', 2), ')'))::DECIMAL(38, 17)"
-    return f"CAST({exact} - {exact} % {unit} AS DECIMAL(38, 15))"
+    # A double of the reference would get a tolerance, so its digits become a decimal.
+    double = f"({low}::VARCHAR::DOUBLE + ({high}::VARCHAR::DOUBLE - {low}::VARCHAR::DOUBLE) * {weight}::DOUBLE)::VARCHAR"
+    return f"if(typeof({call}) LIKE '%,0)', CAST({double} AS DECIMAL(38, 15)), CAST({exact} - {exact} % {unit} AS DECIMAL(38, 15)))"
 
 
 def with_own_percentiles(phrase: Phrase) -> Phrase:
@@ -108,9 +111,8 @@ def with_own_percentiles(phrase: Phrase) -> Phrase:
         # DuckDB interpolates with doubles. Between two integers, the exact result has no more places than the fraction.
         places = len(str(fraction).partition(".")[2])
         exact = f"round(quantile_cont(CAST(<number#1> AS DECIMAL(38, 15)), {fraction}){rest}, {places})"
-        is_wide = f"typeof({call[0]}) LIKE 'DECIMAL%' AND abs({call[0]}) >= 1e12"
-        with_places = f"if({is_wide}, {interpolated(call[0], fraction, rest)}, {rounded})"
-        return f"if(typeof({call[0]}) LIKE '%,0)', CAST({exact} AS DECIMAL(38, 15)), {with_places})"
+        small = f"if(typeof({call[0]}) LIKE '%,0)', CAST({exact} AS DECIMAL(38, 15)), {rounded})"
+        return f"if(typeof({call[0]}) LIKE 'DECIMAL%' AND abs({call[0]}) >= 1e12, {interpolated(call[0], fraction, rest)}, {small})"
 
     template, parts = phrase.template, phrase.parts
     if template.startswith("<statistic>") and parts[0].template.startswith(("median", "quantile_cont")):
