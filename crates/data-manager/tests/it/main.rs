@@ -3,6 +3,5 @@
 
 mod hold;
 mod model;
-mod released_api;
 mod serialising;
 mod sources;

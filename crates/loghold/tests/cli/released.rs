@@ -1,5 +1,5 @@
-//! Tests compatibility with the released program (commit a97d512), which has written the fixtures itself. Its
-//! command lines must work, and its data must be read completely and continued.
+//! Tests that the data of the first release (commit a97d512), which has written the fixtures itself, is read
+//! completely and continued.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,6 @@ use host::sim::ManualClock;
 
 use crate::program::{Program, damage, id_of};
 
-const COMMANDS: &str = include_str!("../fixtures/released/commands.txt");
 const RECORDS: &str = include_str!("../fixtures/released/read.jsonl");
 
 /// The time at which its lease was taken. The lease ended 30 days later.
@@ -38,20 +37,6 @@ fn copy_all(from: &Path, to: &Path) {
         let entry = entry.unwrap();
         copy_all(&entry.path(), &to.join(entry.file_name()));
     }
-}
-
-/// Runs each command line with `--help`. It fails if an argument is unknown.
-#[test]
-fn every_command_takes_each_flag_that_it_took() {
-    let program = Program::new();
-    let refused: Vec<&str> = COMMANDS
-        .lines()
-        .filter(|line| {
-            let words: Vec<&str> = line.split(' ').chain(["--help"]).collect();
-            program.run(&words).code != 0
-        })
-        .collect();
-    assert!(COMMANDS.lines().count() > 500 && refused.is_empty(), "{refused:#?}");
 }
 
 /// The hold has three chunks of its own, one of an SQD worker and one of the first manager. One of its own

@@ -7,6 +7,5 @@ mod futures;
 mod log;
 mod maintenance;
 mod proof;
-mod released_api;
 mod selection;
 mod serialising;

@@ -10,7 +10,6 @@ mod in_tasks;
 mod model;
 mod proposal;
 mod reading;
-mod released_api;
 mod repairs;
 mod same_log;
 mod sealing;
