@@ -10,8 +10,9 @@ use serde::{Deserialize, Serialize};
 pub const FRAMES: &str = "application/x-loghold-records";
 
 /// Every error code of the API, with its HTTP status, the CLI's exit code, and its title. `None` means [`Exit::Error`].
-pub const ERROR_CODES: [(&str, u16, Option<Exit>, &str); 34] = [
+pub const ERROR_CODES: [(&str, u16, Option<Exit>, &str); 35] = [
     ("invalid", 400, Some(Exit::Usage), "The request is invalid"),
+    ("old_client", 400, None, "The loghold command is too old for this server"),
     ("no_token", 401, None, "A valid token is required"),
     ("no_scope", 403, None, "The token lacks the required scope"),
     ("other_host", 403, None, "The Host header is not allowed"),

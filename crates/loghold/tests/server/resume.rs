@@ -132,22 +132,18 @@ fn a_file_is_followed_through_growth_renaming_and_compression() {
 }
 
 #[test]
-fn version_0_1_5_cannot_resume_once_a_file_has_grown_under_its_first_key() {
+fn a_command_that_could_double_rows_is_refused() {
     let server = TestServer::start("");
-    let send = |letter: &str, mode: &str| {
-        let request = server.request("POST", "/v1/streams/s/records").header("user-agent", "loghold/0.1.5");
-        request
-            .header("idempotency-key", letter)
-            .header("loghold-sources", &format!("{}A;0;1;{mode}", letter.repeat(53)))
-            .body(lines(0..1))
+    let send = |agent: &str| {
+        server.request("POST", "/v1/streams/s/records").header("user-agent", agent).body(lines(0..1))
     };
-    server.write("a.jsonl", lines(0..3));
-    resume(&server, "a.jsonl");
-    send("B", "resume").expect(201);
-    server.grow("a.jsonl", lines(3..5));
-    assert_eq!(resume(&server, "a.jsonl"), [2, 3]);
-    assert_contains(send("C", "resume").expect(400).hint(), "update loghold");
-    send("D", "first").expect(201);
+    for agent in ["loghold/0.1.0", "loghold/0.1.6"] {
+        assert_contains(send(agent).expect(400).hint(), "update loghold");
+    }
+    for agent in ["loghold/0.1.7", "loghold/0.1.10", "loghold/1.0.0", "loghold/mine", "curl/0.1.0"] {
+        send(agent).expect(201);
+    }
+    assert_eq!(logged(&server).len(), 5);
 }
 
 #[test]

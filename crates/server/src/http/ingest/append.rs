@@ -12,7 +12,6 @@ use crate::http::ingest::acknowledgement::Acknowledgement;
 use crate::http::ingest::append_wait::AppendWait;
 use crate::http::ingest::csv;
 use crate::http::ingest::event_headers::{EventHeaders, form_payload};
-use crate::http::ingest::sources::ensure_client_can_resume;
 use crate::http::response::Problem;
 use crate::http::routing::context::RequestContext;
 use crate::http::routing::headers::{IDEMPOTENCY_KEY, parse_header, single_header};
@@ -85,7 +84,6 @@ pub(crate) async fn append(call: RequestContext, params: AppendParams) -> Result
             append = Box::pin(wrap_in_envelope(&api, append, event, &mut reservation)).await?;
         }
         let name = stream.unwrap_or_default();
-        Box::pin(ensure_client_can_resume(&api, &name, &headers, &sources)).await?;
         append.sources = sources;
 
         let wait = AppendWait::new(&api);

@@ -1,22 +1,14 @@
 //! `/v1/streams/{stream}/sources`: the files that were appended to a stream, with their progress.
 
 use api::reports::sources::{LABELS_MAX, LabelRequest, LabelsRequest, LabelsResponse, SourcesReport};
-use hyper::header::{HeaderMap, USER_AGENT};
-use streams::{LabelSources, ListSources, LoadMode, SourcePart, Target};
+use streams::{LabelSources, ListSources, Target};
 
 use crate::http::response::{Json, Problem};
 use crate::http::routing::body;
 use crate::http::routing::context::RequestContext;
 use crate::http::routing::parameters::NoParams;
-use crate::http::state::ApiState;
 
 const BODY_BYTES_MAX: usize = 8 << 20;
-
-/// The only release whose `append --resume` knows no labels.
-const AGENT_WITHOUT_LABELS: &str = "loghold/0.1.5";
-
-/// A label begins with the key of its file's last version, except for these last bytes, which make keys unique.
-const COPY_NUMBER_BYTES: usize = 2;
 
 /// A stream that does not exist yet has no files.
 pub(crate) async fn list(
@@ -45,33 +37,4 @@ pub(crate) async fn label(call: RequestContext, _: NoParams) -> Result<Json<Labe
     let is_stored =
         api.streams().change(Target::Name(&stream.unwrap_or_default()), LabelSources(updates)).await;
     Ok(Json(LabelsResponse { is_stored: is_stored.map_err(|error| Problem::from(error).into_retryable())? }))
-}
-
-/// Refuses `append --resume` of version 0.1.5 if a file has grown under its first key. That version would take the file for
-/// as long as it was then, and send the later records again.
-pub(super) async fn ensure_client_can_resume(
-    api: &ApiState,
-    stream: &str,
-    headers: &HeaderMap,
-    parts: &[SourcePart],
-) -> Result<(), Problem> {
-    let is_old = headers.get(USER_AGENT).is_some_and(|agent| agent == AGENT_WITHOUT_LABELS);
-    if !is_old || parts.iter().all(|part| part.mode != LoadMode::Resume) {
-        return Ok(());
-    }
-    let list = match api.streams().change(Target::Name(stream), ListSources).await {
-        Err(streams::Error::NoStream(_)) => return Ok(()),
-        list => list?,
-    };
-    for (key, _, label) in list.sources {
-        let (first_version, _) = key.0.split_at(key.0.len() - COPY_NUMBER_BYTES);
-        if let Some(label) = label.filter(|label| !label.state.starts_with(first_version)) {
-            let detail = format!(
-                "a newer version has resumed {}, whose records this one would send again",
-                label.path
-            );
-            return Err(Problem::invalid(detail).hint("update loghold on the machine that loads the files"));
-        }
-    }
-    Ok(())
 }

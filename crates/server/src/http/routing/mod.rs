@@ -2,6 +2,7 @@
 
 pub(crate) mod authentication;
 pub(crate) mod body;
+mod client_version;
 pub(crate) mod context;
 pub(crate) mod headers;
 pub(crate) mod intake;

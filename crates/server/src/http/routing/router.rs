@@ -22,6 +22,7 @@ use crate::auth::permissions::Permissions;
 use crate::http::response::Problem;
 use crate::http::response::protocol::{AppendTarget, Protocol};
 use crate::http::routing::authentication::authenticate;
+use crate::http::routing::client_version;
 use crate::http::routing::context::ClientKind;
 use crate::http::routing::headers::single_header;
 use crate::http::routing::route::{Caller, HandlerResult, Route, reject};
@@ -219,7 +220,7 @@ fn method_not_allowed(methods: &str, path: &str, method: &Method) -> Problem {
     Problem::method_not_allowed(methods, format!("{path} does not support {method}, only {methods}"))
 }
 
-/// Checks a request's HTTP version. If the request has `LOG_ID_HEADER`, also checks that the directory of the single
+/// Checks the versions of HTTP and of the client. If it has `LOG_ID_HEADER`, also checks that the directory of the single
 /// log (the log served besides named streams) still has that id, and so has not been replaced. Returns `file`, the
 /// static UI file that the path names (if any), which is served without a route.
 fn admit(
@@ -229,6 +230,7 @@ fn admit(
     file: Option<Response<Body>>,
 ) -> Result<Option<Response<Body>>, Problem> {
     protocol.ensure_http_version(request.version())?;
+    client_version::ensure_supported(request.headers())?;
     let path = request.uri().path();
     if let Some(expected) = single_header(request.headers(), LOG_ID_HEADER)? {
         let current = api.server.current();
