@@ -85,7 +85,6 @@ impl FailoverMonitor {
     ) -> CommandResult<bool> {
         let owner = self.standby.lock().await.owner().clone();
         let (sender, mut reachability) = watch::channel(Reachability::Unknown);
-        let has_seen_writes = watch::Sender::new(false);
         let (unanswered_since, mut unanswered) = watch::channel(None);
         let spare_bytes = watch::Sender::new(self.spare_bytes().await);
         let probes = probe(Probes {
@@ -96,7 +95,6 @@ impl FailoverMonitor {
             reachability: sender.clone(),
             unanswered_since: unanswered_since.clone(),
             spare_bytes: spare_bytes.subscribe(),
-            has_seen_writes: has_seen_writes.subscribe(),
             bucket_error: self.bucket_error.subscribe(),
         });
         let _probes = Task::spawn(&Handle::current(), probes);
@@ -138,7 +136,6 @@ impl FailoverMonitor {
             if status == OwnerStatus::Claimed || self.standby.lock().await.owner().id != owner.id {
                 return Ok(status == OwnerStatus::Claimed);
             }
-            has_seen_writes.send_replace(self.standby.lock().await.has_seen_owner_write());
             spare_bytes.send_replace(self.spare_bytes().await);
 
             if current == Reachability::Unreachable

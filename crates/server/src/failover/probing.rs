@@ -26,8 +26,6 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The delay before a failed step is repeated if it needs the store, where every request costs money.
 const STORE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Within this time, a live owner's heartbeat is seen in the bucket.
-const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Whether the owner responded to the last probe, and uses this standby's store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,8 +69,6 @@ pub(super) struct Probes {
     pub(super) unanswered_since: watch::Sender<Option<LastResponse>>,
     /// The disk space that this standby offers for a takeover.
     pub(super) spare_bytes: watch::Receiver<Option<u64>>,
-    /// Whether the owner's writes have been seen in this standby's bucket.
-    pub(super) has_seen_writes: watch::Receiver<bool>,
     /// The error of the last poll of the bucket, if it failed.
     pub(super) bucket_error: watch::Receiver<Option<String>>,
 }
@@ -115,14 +111,8 @@ impl Probes {
 
     /// Fails unless the owner uses this standby's store. Requests for a copy must not reach the original's owner.
     async fn ensure_same_store(&self, peer: &Upstream) -> io::Result<()> {
-        if self.owner.secret.is_some() {
-            let namespace = self.config.location.as_ref().map_or("", |location| &location.namespace);
-            return peer::ensure_same_store(&self.owner, peer, namespace).await;
-        }
-        // An owner of an earlier version does not respond to challenges, so rely on its heartbeats instead.
-        let mut has_seen_writes = self.has_seen_writes.clone();
-        let is_seen = timeout(HEARTBEAT_TIMEOUT, has_seen_writes.wait_for(|is_seen| *is_seen)).await.is_ok();
-        if is_seen { Ok(()) } else { Err(peer::other_store_error()) }
+        let namespace = self.config.location.as_ref().map_or("", |location| &location.namespace);
+        peer::ensure_same_store(&self.owner, peer, namespace).await
     }
 }
 

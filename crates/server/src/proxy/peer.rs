@@ -1,7 +1,7 @@
 //! Messages from other servers to the owner of a namespace, and both ends of their exchange.
 //!
-//! A message is a header on a liveness probe, so an owner of an earlier version ignores it. It carries the secret of
-//! the owner's claim, which proves that the sender can read the store, or a copy of it.
+//! A message is a header on a liveness probe. It carries the secret of the owner's claim, which proves that the sender
+//! can read the store, or a copy of it.
 
 use std::io;
 use std::sync::Arc;
@@ -94,13 +94,9 @@ pub(crate) async fn ensure_same_store(owner: &Owner, peer: &Upstream, namespace:
     tokio::task::spawn_blocking(move || challenge.remove());
     match response??.get(CHALLENGE_HEADER) {
         Some(outcome) if outcome == FOUND => Ok(()),
-        Some(_) => Err(other_store_error()),
+        Some(_) => Err(io::Error::other("it uses another store, and this one seems to be a copy")),
         None => Err(io::Error::other("it cannot confirm that it uses this store")),
     }
-}
-
-pub(crate) fn other_store_error() -> io::Error {
-    io::Error::other("it uses another store, and this one seems to be a copy")
 }
 
 /// Makes `peer` accept the certificate that its owner has published since its start, if any.

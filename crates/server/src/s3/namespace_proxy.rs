@@ -191,10 +191,7 @@ impl NamespaceProxy {
         }
         let peer = Arc::new(Upstream::new(address, endpoints, self.certificate.clone()));
         peer::load_renewed_certificate(owner, &peer).await;
-        if owner.secret.is_some() {
-            peer::ensure_same_store(owner, &peer, self.local_namespace.as_deref().unwrap_or_default())
-                .await?;
-        }
+        peer::ensure_same_store(owner, &peer, self.local_namespace.as_deref().unwrap_or_default()).await?;
 
         // A concurrent request may have made a client too. Dropping that one would close its connections.
         let mut peers = locked(&self.peers);

@@ -45,8 +45,6 @@ pub struct Standby {
     listed_during_silence: bool,
     /// When the claims were last listed.
     claims_listed_at: Duration,
-    /// Whether a journal entry or the claim of the owner has appeared in the bucket while this standby was watching.
-    has_seen_owner_write: bool,
     unanswered: Option<Unanswered>,
     /// The polls since `silent_since` during which the owner's probes have failed too.
     unanswered_polls: u32,
@@ -143,7 +141,6 @@ impl Standby {
             silent_since: clock.monotonic(),
             listed_during_silence: false,
             claims_listed_at: clock.monotonic(),
-            has_seen_owner_write: false,
             unanswered: None,
             unanswered_polls: 0,
             earlier_silence: None,
@@ -158,11 +155,6 @@ impl Standby {
     /// Returns the last known owner of the namespace.
     pub fn owner(&self) -> &Owner {
         &self.owner
-    }
-
-    /// Returns whether the owner has been seen writing to this bucket. Does not block.
-    pub fn has_seen_owner_write(&self) -> bool {
-        self.has_seen_owner_write
     }
 
     /// Tells the following polls whether the owner responds to probes. Does not block.
@@ -271,7 +263,6 @@ impl Standby {
         }
         self.last_entry = Some(end);
         if end > previous_end {
-            self.has_seen_owner_write = true;
             return Ok(OwnerStatus::Alive);
         }
         // A fenced owner stops its heartbeats, so the claims need to be checked only after a missed one.
@@ -354,7 +345,6 @@ impl Standby {
         let Some(successor) = self.owner.successor()? else { return Ok(false) };
         self.owner = successor;
         self.last_entry = Some(0);
-        self.has_seen_owner_write = true;
         Ok(true)
     }
 
@@ -370,7 +360,6 @@ impl Standby {
         let Some(latest) = latest.filter(|latest| !is_known(latest)) else { return Ok(false) };
         self.owner = Owner::new(&self.store.claims, latest);
         self.last_entry = None;
-        self.has_seen_owner_write = false;
         Ok(true)
     }
 
