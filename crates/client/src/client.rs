@@ -155,17 +155,6 @@ impl ApiClient {
         })
     }
 
-    /// Like [`ApiClient::get`], but returns `None` if the server is too old to have the route.
-    pub(crate) async fn get_if_supported<T: DeserializeOwned>(
-        &self,
-        path: &[&str],
-    ) -> CommandResult<Option<T>> {
-        match self.get(path).await {
-            Err(failure) if failure.exit == Exit::NotFound => Ok(None),
-            response => response.map(Some),
-        }
-    }
-
     /// Sends a request with retries, and parses its JSON response. The request must be idempotent.
     pub async fn fetch_json<T: DeserializeOwned>(
         &self,

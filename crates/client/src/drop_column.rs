@@ -1,6 +1,7 @@
 //! `loghold stream drop-column`: removes a column's old and future values from a stream's table.
 
 use api::reports::dropped::DropReport;
+use api::reports::stream::StreamReport;
 use cli::args::settings::Settings;
 use cli::args::stream::ServerArguments;
 use cli::process::exit::{CommandResult, Exit};
@@ -12,7 +13,6 @@ use crate::client::ApiClient;
 use crate::confirm::confirm_for_stream;
 use crate::dependents::{warn_of_affected, warn_of_broken_views};
 use crate::pin::with_progress;
-use crate::report::StreamDetails;
 
 pub(crate) fn run(
     name: &str,
@@ -37,7 +37,7 @@ pub(crate) fn run(
     let path = &preview.dropped;
     // A key can be dropped before its first value, so an unknown column is no error. A repeated drop is no typo.
     if !preview.had_column
-        && let Ok(stream) = runtime.block_on(client.get::<StreamDetails>(&[name]))
+        && let Ok(stream) = runtime.block_on(client.get::<StreamReport>(&[name]))
         && stream.pins.iter().chain(&stream.guesses).all(|pin| pin.path != *path)
     {
         client.notes.note(&stream.unknown_column_note(path));

@@ -1,7 +1,6 @@
 //! `loghold stream erase`: erases selected records, and waits until their rows are deleted from the table.
 
-use std::time::Duration;
-
+use api::reports::erasure::ErasingReport;
 use cli::args::settings::Settings;
 use cli::args::stream::EraseArguments;
 use cli::process::exit::{CommandError, CommandResult, Exit};
@@ -9,7 +8,7 @@ use cli::process::runtime::current_thread_runtime;
 use cli::terminal::confirm::{confirm, confirm_after_input};
 use cli::terminal::meter::ProgressMeter;
 use cli::terminal::output::{print_message, print_object};
-use quantity::{counted, show_duration};
+use quantity::counted;
 use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
 use rtrans::Place;
@@ -19,7 +18,7 @@ use streams::ERASED_MAX;
 use crate::client::{ApiClient, RETRY_DELAY};
 use crate::erase_selection::{self, Preview};
 use crate::record_set::RecordSet;
-use crate::report::{ErasureStatus, WithJson};
+use crate::report::WithJson;
 
 pub(crate) fn run(arguments: &EraseArguments, settings: &Settings) -> CommandResult<Exit> {
     let EraseArguments { stream, condition, yes, dry_run, server } = arguments;
@@ -31,9 +30,8 @@ pub(crate) fn run(arguments: &EraseArguments, settings: &Settings) -> CommandRes
     // A failover or rollback can reassign record ids. So that the server detects this, erasure requests carry the log
     // position (a `Place`) as of which their ids are valid: `before`, read before the ids are selected, for the dry
     // runs, and `as_of`, which the dry runs return, for the real erasure.
-    let before = current_thread_runtime()?
-        .block_on(dry_run_erasure(&connect()?, name, &[], None))?
-        .and_then(|response| response.as_of_position());
+    let before =
+        current_thread_runtime()?.block_on(dry_run_erasure(&connect()?, name, &[], None))?.as_of_position();
     let records = match condition {
         Some(condition) => {
             current_thread_runtime()?.block_on(erase_selection::by_condition(&connect()?, name, condition))?
@@ -80,7 +78,7 @@ async fn validate_ids(
     let mut keys_reverted = 0;
     let mut are_keys_checked = true;
     for (index, batch) in records.batches(ERASED_MAX).enumerate() {
-        let Some(response) = dry_run_erasure(client, name, &batch, before).await? else { break };
+        let response = dry_run_erasure(client, name, &batch, before).await?;
         as_of = response.as_of_position().or(before);
         others_leaving = response.others_leaving_log.unwrap_or(0).saturating_sub((index * ERASED_MAX) as u64);
         keys_reverted += response.keys_reverted.unwrap_or(0);
@@ -146,19 +144,14 @@ async fn post_erasure<T: DeserializeOwned>(
     client.fetch_json(|| request().header(CONTENT_TYPE, "application/json").body(body.clone())).await
 }
 
-/// Requests a dry run of erasing `records`. Returns `None` if the server does not support dry runs.
+/// Requests a dry run of erasing `records`.
 async fn dry_run_erasure(
     client: &ApiClient,
     name: &str,
     records: &[u64],
     as_of: Option<Place>,
-) -> CommandResult<Option<ErasureStatus>> {
-    match post_erasure(client, name, records, as_of, &[("dry-run", "true")]).await {
-        // Older servers reject `dry-run` with a usage error. Ignoring all usage errors here is safe, because any other
-        // one will occur again in the real erasure request.
-        Err(failure) if failure.exit == Exit::Usage => Ok(None),
-        response => response.map(Some),
-    }
+) -> CommandResult<ErasingReport> {
+    post_erasure(client, name, records, as_of, &[("dry-run", "true")]).await
 }
 
 /// Erases the records batch by batch, and stops at the first batch that fails.
@@ -188,10 +181,10 @@ async fn erase_batch(
     name: &str,
     records: &[u64],
     as_of: Option<Place>,
-) -> CommandResult<WithJson<ErasureStatus>> {
+) -> CommandResult<WithJson<ErasingReport>> {
     let mut meter = ProgressMeter::new(&client.notes, "erasing");
     loop {
-        let mut report: WithJson<ErasureStatus> = post_erasure(client, name, records, as_of, &[]).await?;
+        let mut report: WithJson<ErasingReport> = post_erasure(client, name, records, as_of, &[]).await?;
         let opened_ms = report.parsed.opened_ms;
         // Poll until the erased records have left the table and also the log, which usually drops them right
         // afterwards.
@@ -213,7 +206,7 @@ async fn erase_batch(
 fn print_report(
     name: &str,
     records: &RecordSet,
-    report: &WithJson<ErasureStatus>,
+    report: &WithJson<ErasingReport>,
     settings: &Settings,
 ) -> CommandResult<Exit> {
     let status = &report.parsed;
@@ -234,39 +227,4 @@ fn print_report(
             )));
     }
     Ok(exit)
-}
-
-impl ErasureStatus {
-    fn as_of_position(&self) -> Option<Place> {
-        self.as_of.as_ref()?.parse().ok()
-    }
-
-    fn is_leaving_log(&self) -> bool {
-        self.in_log > 0 && self.log_waits_for.is_none()
-    }
-
-    /// Returns a line for each location (table, replaced files, log) that still has data of erased records.
-    pub(crate) fn pending_lines(&self) -> Vec<String> {
-        let describe = |count: u64, location: String| {
-            (count > 0).then(|| format!("{} {location}", counted(count, "record")))
-        };
-        let remaining = show_duration(Duration::from_secs(self.files_stay_ms.unwrap_or(0).div_ceil(1000)));
-        let stay = match self.files_stay_ms {
-            Some(0) => "which are due to be removed".to_owned(),
-            _ => format!("for the remaining {remaining} of the grace period"),
-        };
-        let until = self.log_waits_for.as_ref().map(|names| {
-            if self.is_log_kept {
-                ", which has cleanup-policy compact".to_owned()
-            } else {
-                format!(", until these consumers have read past them: {names}")
-            }
-        });
-        let locations = [
-            describe(self.in_table, "in the table".to_owned()),
-            describe(self.in_files, format!("in replaced files and their copies, {stay}")),
-            describe(self.in_log, format!("still in the log{}", until.unwrap_or_default())),
-        ];
-        locations.into_iter().flatten().collect()
-    }
 }

@@ -1,7 +1,7 @@
 //! Finds `--where` conditions of `loghold stream erase` that are valid SQL, but may not mean what their author expects.
 //! No I/O.
 
-use crate::report::Column;
+use api::reports::stream::ColumnReport;
 
 /// A lexical token of a SQL condition. Only the kinds that the ambiguity checks need are distinguished.
 #[derive(Debug, PartialEq, Eq)]
@@ -67,7 +67,7 @@ fn last_segment(path: &str) -> &str {
 /// Returns a column that was renamed because its record key differs from another only in case, if `condition` uses that
 /// key. SQL ignores case, so it would resolve `userid` to the column `userId`, and not to the column `userid_2` that
 /// holds the key `userid`.
-pub(crate) fn shadowed_column<'c>(condition: &str, columns: &'c [Column]) -> Option<&'c Column> {
+pub(crate) fn shadowed_column<'c>(condition: &str, columns: &'c [ColumnReport]) -> Option<&'c ColumnReport> {
     let words = words(condition);
     columns.iter().filter(|column| column.is_renamed).find(|column| {
         let key = last_segment(&column.path);
@@ -81,19 +81,29 @@ pub(crate) fn shadowed_column<'c>(condition: &str, columns: &'c [Column]) -> Opt
 /// Returns the columns in `condition` that have misfits (values that do not match the column's type). Such cells are
 /// NULL although the records have a value. A condition that mentions `_rest`, the column that keeps those values, is
 /// assumed to handle them.
-pub(crate) fn columns_with_misfits<'c>(condition: &str, columns: &'c [Column]) -> Vec<&'c Column> {
+pub(crate) fn columns_with_misfits<'c>(
+    condition: &str,
+    columns: &'c [ColumnReport],
+) -> Vec<&'c ColumnReport> {
     mentioned_columns(condition, columns, "_rest").into_iter().filter(|column| column.misfits > 0).collect()
 }
 
 /// Returns the text columns in `condition` that have converted values, which may be objects or arrays. A condition that
 /// mentions `_exact`, the column that keeps the originals, is assumed to handle them.
-pub(crate) fn columns_with_conversions<'c>(condition: &str, columns: &'c [Column]) -> Vec<&'c Column> {
+pub(crate) fn columns_with_conversions<'c>(
+    condition: &str,
+    columns: &'c [ColumnReport],
+) -> Vec<&'c ColumnReport> {
     let mentioned = mentioned_columns(condition, columns, "_exact").into_iter();
     mentioned.filter(|column| column.kind == "text" && column.conversions > 0).collect()
 }
 
 /// Returns the columns that `condition` mentions, or none if it mentions the system column `unless`.
-fn mentioned_columns<'c>(condition: &str, columns: &'c [Column], unless: &str) -> Vec<&'c Column> {
+fn mentioned_columns<'c>(
+    condition: &str,
+    columns: &'c [ColumnReport],
+    unless: &str,
+) -> Vec<&'c ColumnReport> {
     if mentions(condition, unless) {
         return Vec::new();
     }
@@ -105,17 +115,17 @@ pub(crate) fn mentions(condition: &str, column: &str) -> bool {
 }
 
 /// Returns an SQL expression that is not NULL in the rows whose value did not match the type of `column`.
-pub(crate) fn misfit_expression(column: &Column) -> String {
+pub(crate) fn misfit_expression(column: &ColumnReport) -> String {
     if has_plain_path(column) { format!("_rest->'$.{}'", column.path) } else { "_rest".to_owned() }
 }
 
 /// Returns an SQL expression for the text of a converted value of `column`. If the column's path is no JSON path, the
 /// expression is the object with all of the row's originals.
-pub(crate) fn original_expression(column: &Column) -> String {
+pub(crate) fn original_expression(column: &ColumnReport) -> String {
     if has_plain_path(column) { format!("(_exact->>'$.{}')", column.path) } else { "_exact".to_owned() }
 }
 
-fn has_plain_path(column: &Column) -> bool {
+fn has_plain_path(column: &ColumnReport) -> bool {
     column.path.chars().all(|letter| letter.is_ascii_alphanumeric() || "_.".contains(letter))
 }
 

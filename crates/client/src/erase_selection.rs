@@ -3,18 +3,18 @@
 use std::path::Path;
 
 use api::reports::protocol::without_position;
+use api::reports::stream::{ColumnReport, StreamReport};
 use api::reports::table::StreamRow;
 use cli::process::exit::{CommandError, CommandResult, Exit};
 use cli::process::input::read_text;
 use cli::terminal::output::{escape_control, print_message};
 use quantity::counted;
 use query_wire::Format;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::client::ApiClient;
 use crate::query::{query_rows, stream_query};
 use crate::record_set::{RUNS_MAX, RecordSet, RecordSetBuilder, TooScattered};
-use crate::report::Column;
 use crate::{erase_ambiguity, record_ids};
 
 const INPUT_BYTES_MAX: usize = 256 << 20;
@@ -98,15 +98,9 @@ pub(crate) async fn by_condition(
     name: &str,
     condition: &str,
 ) -> CommandResult<RecordSet> {
-    #[derive(Deserialize)]
-    struct Schema {
-        #[serde(default)]
-        columns: Vec<Column>,
-    }
-
     // Fetching the columns also checks that a stream has exactly this name. SQL alone would resolve similar table names
     // too.
-    let Schema { columns } = client.get(&[name]).await?;
+    let StreamReport { columns, .. } = client.get(&[name]).await?;
     let reject = |reason: &str| {
         CommandError::usage(format!("nothing was erased: {reason}"))
             .hint("compare a column, as in --where \"id = 7\"")
@@ -189,7 +183,7 @@ async fn ensure_no_misfit_selected(
     client: &ApiClient,
     name: &str,
     condition: &str,
-    columns: &[Column],
+    columns: &[ColumnReport],
 ) -> CommandResult<()> {
     for column in erase_ambiguity::columns_with_misfits(condition, columns) {
         let misfit = erase_ambiguity::misfit_expression(column);
@@ -218,7 +212,7 @@ async fn warn_of_converted_containers(
     client: &ApiClient,
     name: &str,
     condition: &str,
-    columns: &[Column],
+    columns: &[ColumnReport],
 ) -> CommandResult<()> {
     for column in erase_ambiguity::columns_with_conversions(condition, columns) {
         let original = erase_ambiguity::original_expression(column);
@@ -241,7 +235,7 @@ async fn warn_of_undecoded_records(
     client: &ApiClient,
     name: &str,
     condition: &str,
-    columns: &[Column],
+    columns: &[ColumnReport],
 ) -> CommandResult<()> {
     let has_column = |wanted: &str| columns.iter().any(|column| column.name == wanted);
     let mentions = |column| erase_ambiguity::mentions(condition, column);

@@ -2,6 +2,7 @@
 //!
 //! The order of events is that of their append times. A recovery keeps those, but gives its records later ids.
 
+use api::reports::stream::StreamReport;
 use cli::process::exit::{CommandError, CommandResult};
 use cli::terminal::output::print_message;
 use quantity::counted;
@@ -10,7 +11,6 @@ use streams::table_of;
 
 use crate::client::ApiClient;
 use crate::query::query_rows;
-use crate::report::StreamDetails;
 
 /// How many of the newest rows show the keys and types of an `after` that is one column of JSON.
 const SAMPLED_ROWS: usize = 10_000;
@@ -21,7 +21,7 @@ const NEWEST_FIRST: &str = "_appended_at DESC, _record DESC";
 const ENVELOPE_PREFIXES: [&str; 2] = ["", "payload."];
 
 pub(crate) async fn sql_for(client: &ApiClient, name: &str) -> CommandResult<String> {
-    let stream: StreamDetails = client.get_stream(name).await?;
+    let stream: StreamReport = client.get_stream(name).await?;
     let table = format!("\"{}\"", table_of(name));
     let (system, _) = query_rows(client, &format!("SELECT * FROM {table} LIMIT 0")).await?;
     let has = |name: &str| system.iter().any(|column| column.name == name);
@@ -105,7 +105,7 @@ async fn count(client: &ApiClient, table: &str, condition: &str) -> CommandResul
 /// Returns the expressions for the columns of the source table, which are within `after`.
 async fn source_columns(
     client: &ApiClient,
-    stream: &StreamDetails,
+    stream: &StreamReport,
     table: &str,
     after: &str,
 ) -> CommandResult<String> {

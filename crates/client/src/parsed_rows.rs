@@ -1,5 +1,6 @@
 //! Shows what a pin that parses text has made of the newest rows, so that a wrong pattern is noticed at once.
 
+use api::reports::stream::StreamReport;
 use cli::args::OutputFormat;
 use cli::process::exit::{CommandResult, Exit};
 use cli::terminal::output::{print, print_rows};
@@ -7,7 +8,6 @@ use reqwest::Method;
 use serde::Deserialize;
 
 use crate::client::{ApiClient, RESPONSE_TIMEOUT};
-use crate::report::StreamDetails;
 
 const SHOWN_ROWS: usize = 3;
 
@@ -29,7 +29,7 @@ impl NewestRows {
     }
 
     /// Prints the last values that the pin of `path` has matched, or their fields.
-    pub(crate) fn print(&self, stream: &StreamDetails, path: &str) -> CommandResult<Exit> {
+    pub(crate) fn print(&self, stream: &StreamReport, path: &str) -> CommandResult<Exit> {
         let parent =
             stream.columns.iter().find(|column| column.path == path).map_or(path, |column| &column.name);
         let prefix = if path == TEXT { String::new() } else { format!("{parent}.") };

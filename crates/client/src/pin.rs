@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use api::reports::stream::StreamReport;
 use cli::args::OutputFormat;
 use cli::args::settings::Settings;
 use cli::args::stream::ServerArguments;
@@ -16,7 +17,7 @@ use serde::Deserialize;
 use crate::client::ApiClient;
 use crate::dependents::{warn_of_affected, warn_of_broken_views};
 use crate::parsed_rows::NewestRows;
-use crate::report::{StreamDetails, WithJson};
+use crate::report::WithJson;
 use crate::show::print_report;
 
 /// How often the progress line is updated while the request is pending.
@@ -41,12 +42,12 @@ pub(crate) fn run(
     let request =
         || client.stream_request(Method::PUT, &[name, "pins"], &[("column", column), ("type", kind)]);
     let runtime = current_thread_runtime()?;
-    let report: WithJson<StreamDetails> = runtime
+    let report: WithJson<StreamReport> = runtime
         .block_on(with_progress(&client, client.fetch_json(request)))
         .map_err(|failure| with_type_hint(failure, kind))?;
     // Pinning a column's type creates the stream if it does not exist. Point out a stream without records, because its
     // name may be mistyped.
-    if report.parsed.next == 1 {
+    if report.parsed.log.next == 1 {
         client.notes.note(&format!(
             "the stream {name} has no records yet, so the pin takes effect with the first one"
         ));

@@ -4,6 +4,7 @@
 use std::cell::Cell;
 
 use api::reports::protocol::NO_ID;
+use api::reports::stream::{Removed, StreamReport};
 use cli::args::settings::Settings;
 use cli::args::stream::ServerArguments;
 use cli::process::exit::{CommandResult, Exit};
@@ -16,7 +17,6 @@ use serde_json::{Value, json};
 use crate::client::ApiClient;
 use crate::confirm::confirm_for_stream;
 use crate::dependents::warn_of_broken_views;
-use crate::report::StreamDetails;
 
 pub(crate) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> CommandResult<Exit> {
     remove(name, None, server, settings)
@@ -28,7 +28,7 @@ pub(crate) fn run_if_confirmed(
     server: &ServerArguments,
     settings: &Settings,
 ) -> CommandResult<Exit> {
-    let action = |StreamDetails { row, .. }: &StreamDetails| {
+    let action = |StreamReport { row, .. }: &StreamReport| {
         let rows = row.rows.map_or_else(|| "all its rows".to_owned(), |rows| counted(rows, "row"));
         format!("permanently remove the stream {name} and the table {} with {rows}", row.table)
     };
@@ -46,12 +46,13 @@ fn remove(
     let client = ApiClient::new(server, settings)?;
     let runtime = current_thread_runtime()?;
     let attempts = Cell::new(0);
-    let id = id.or(runtime.block_on(fetch_stream_id(&client, name))?);
+    let current_id = runtime.block_on(fetch_stream_id(&client, name))?;
+    let id = id.unwrap_or(current_id);
     let request = || {
         attempts.set(attempts.get() + 1);
-        client.stream_request(Method::DELETE, &[name], id.as_deref().map(|id| ("id", id)).as_slice())
+        client.stream_request(Method::DELETE, &[name], &[("id", &id)])
     };
-    let existed = id.as_deref().is_some_and(|id| id != NO_ID);
+    let existed = id != NO_ID;
     let removed: Value = match runtime.block_on(client.fetch_json(request)) {
         // "Not found" on a retry means that an earlier attempt removed the stream, and its response was lost.
         Err(error) if error.exit == Exit::NotFound && existed && attempts.get() > 1 => {
@@ -66,18 +67,17 @@ fn remove(
     print_object(settings.format, &removed, || vec![("removed", name.to_owned())])
 }
 
-/// Looks up a stream's id with a dry run. Returns `None` for an older server without stream ids.
-async fn fetch_stream_id(client: &ApiClient, name: &str) -> CommandResult<Option<String>> {
+/// Looks up a stream's id with a dry run.
+async fn fetch_stream_id(client: &ApiClient, name: &str) -> CommandResult<String> {
     match client
-        .fetch_json::<Value>(|| client.stream_request(Method::DELETE, &[name], &[("dry-run", "true")]))
+        .fetch_json::<Removed>(|| client.stream_request(Method::DELETE, &[name], &[("dry-run", "true")]))
         .await
     {
-        Ok(response) => Ok(response.get("id").and_then(Value::as_str).map(str::to_owned)),
+        Ok(response) => response.id.ok_or_else(|| client.unexpected_response("a dry run names no id")),
         // Send the real DELETE even if the dry run finds no stream. An earlier removal may not be durable in the bucket
         // yet, so a failover could still undo it, and only the real DELETE waits for that durability before it responds
         // "not found".
-        Err(failure) if failure.exit == Exit::NotFound => Ok(Some(NO_ID.to_owned())),
-        Err(failure) if failure.exit == Exit::Usage => Ok(None),
+        Err(failure) if failure.exit == Exit::NotFound => Ok(NO_ID.to_owned()),
         Err(failure) => Err(failure),
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use api::reports::protocol::{Appended, EACH_ADVICE, FRAMES};
 use api::reports::sources::{SOURCES_HEADER, SourcesReport, format_parts};
+use api::reports::stream::StreamReport;
 use bytes::Bytes;
 use cli::args::OutputFormat;
 use cli::process::exit::{CommandError, CommandResult, Exit};
@@ -22,7 +23,6 @@ use serde::de::DeserializeOwned;
 use crate::batches::{BatchQueue, Origin};
 use crate::client::{ApiClient, RESPONSE_TIMEOUT};
 use crate::load::Load;
-use crate::report::StreamDetails;
 
 /// The timeout of the requests after the last append, which only check its outcome.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -180,7 +180,7 @@ async fn try_get<T: DeserializeOwned>(client: &ApiClient, path: &[&str]) -> Opti
 
 /// Tells the user about values that got no column, such as those under a JSON key like `km/h`.
 pub(crate) async fn report_misfits(client: &ApiClient, name: &str, is_unwrapped: bool) {
-    let Some(stream) = try_get::<StreamDetails>(client, &[name]).await else { return };
+    let Some(stream) = try_get::<StreamReport>(client, &[name]).await else { return };
     for note in &stream.notes {
         if !is_unwrapped && note.contains(EACH_ADVICE) {
             client.notes.note(note);

@@ -2,6 +2,7 @@
 //! types and misfits (type mismatches).
 
 use api::reports::settings::SettingReport;
+use api::reports::stream::{ColumnReport, StreamReport};
 use cli::args::OutputFormat;
 use cli::args::settings::Settings;
 use cli::args::stream::{DEFAULT_SERVER, ServerArguments};
@@ -13,7 +14,7 @@ use streams::SEALER;
 
 use crate::client::ApiClient;
 use crate::list::cells;
-use crate::report::{Column, StreamDetails, WithJson};
+use crate::report::WithJson;
 
 pub(crate) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> CommandResult<Exit> {
     let report = current_thread_runtime()?.block_on(ApiClient::new(server, settings)?.get_stream(name))?;
@@ -21,7 +22,7 @@ pub(crate) fn run(name: &str, server: &ServerArguments, settings: &Settings) -> 
 }
 
 pub(crate) fn print_report(
-    report: &WithJson<StreamDetails>,
+    report: &WithJson<StreamReport>,
     server: &ServerArguments,
     format: OutputFormat,
 ) -> CommandResult<Exit> {
@@ -46,12 +47,10 @@ pub(crate) fn print_report(
     })
 }
 
-fn summary_lines(stream: &StreamDetails) -> Vec<(&'static str, String)> {
+fn summary_lines(stream: &StreamReport) -> Vec<(&'static str, String)> {
     let labels = ["stream", "table", "rows", "rate", "unsealed", "lag", "size"];
     let mut lines: Vec<_> = labels.into_iter().zip(cells(&stream.row)).collect();
-    if let Some(path) = &stream.path {
-        lines.push(("log", path.clone()));
-    }
+    lines.push(("log", stream.log.path.as_str().to_owned()));
     lines.push(("store", stream.store.clone()));
     if let Some(id) = &stream.id {
         lines.push(("id", id.clone()));
@@ -77,13 +76,13 @@ fn summary_lines(stream: &StreamDetails) -> Vec<(&'static str, String)> {
         lines.extend(progress.into_iter().map(|line| ("erasing", line)));
     }
     // The sealer's consumer is omitted, because the `unsealed` and `lag` lines already show its progress.
-    for consumer in stream.consumers.iter().filter(|consumer| consumer.name != SEALER) {
+    for consumer in stream.log.consumers.iter().filter(|consumer| consumer.name != SEALER) {
         lines.push(("consumer", format!("{}, {} behind", consumer.name, counted(consumer.lag, "record"))));
     }
     lines
 }
 
-fn column_cells(column: &Column) -> Vec<String> {
+fn column_cells(column: &ColumnReport) -> Vec<String> {
     let kind = format!("{}{}", column.kind, if column.is_pinned { " (pinned)" } else { "" });
     let count = |count: u64| if count == 0 { "-".to_owned() } else { count.to_string() };
     vec![
@@ -95,8 +94,8 @@ fn column_cells(column: &Column) -> Vec<String> {
     ]
 }
 
-fn column_remarks(stream: &str, column: &Column, option: &str) -> Vec<String> {
-    let Column { path, name, kind, .. } = column;
+fn column_remarks(stream: &str, column: &ColumnReport, option: &str) -> Vec<String> {
+    let ColumnReport { path, name, kind, .. } = column;
     let mut lines = Vec::new();
     if column.is_renamed {
         lines.push(format!("renamed: the key {path} is the column {name}"));

@@ -3,6 +3,7 @@
 use std::io::{self, IsTerminal, Write};
 
 use api::reports::protocol::ProblemResponse;
+use api::reports::stream::{LogReport, StreamReport};
 use cli::args::OutputFormat;
 use cli::args::settings::Settings;
 use cli::args::stream::TailArguments;
@@ -17,7 +18,6 @@ use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
 use crate::client::{ApiClient, RESPONSE_TIMEOUT, RETRY_DELAY};
-use crate::report;
 
 const DEFAULT_LINES: u64 = 10;
 
@@ -54,7 +54,7 @@ pub fn run(arguments: &TailArguments, settings: &Settings) -> CommandResult<Exit
 impl Tail<'_> {
     async fn print_all(&mut self) -> CommandResult<Exit> {
         let TailArguments { stream, follow, lines, consumer, .. } = self.arguments;
-        let report::StreamDetails { row, first, next, consumers, .. } =
+        let StreamReport { row, log: LogReport { first, next, consumers, .. }, .. } =
             self.client.get_stream(&stream.name).await?;
         let first = first.unwrap_or(next);
         let lines = lines.unwrap_or(if consumer.is_some() { u64::MAX } else { DEFAULT_LINES });

@@ -8,7 +8,7 @@ use std::thread::Builder;
 use api::chunk_operations::acquire_lease::AcquireLeaseOperation;
 use api::chunk_operations::assign::AssignOperation;
 use api::chunk_operations::bundle::BundleOperation;
-use api::chunk_operations::client::{SOCKET, listen, remove_socket, store_variables, version_mismatch_error};
+use api::chunk_operations::client::{listen, remove_socket, store_variables, version_mismatch_error};
 use api::chunk_operations::get::GetOperation;
 use api::chunk_operations::inspect::StatusOperation;
 use api::chunk_operations::operation::Operation;
@@ -75,7 +75,7 @@ impl ControlSocket {
 
     /// Removes the socket file. A leftover file is harmless: nothing listens on it, and the next `serve` removes it.
     pub(crate) fn remove(data_dir: &Path) {
-        let _stays = Disk::open_existing(data_dir).and_then(|disk| remove_socket(&disk, SOCKET));
+        let _stays = Disk::open_existing(data_dir).and_then(|disk| remove_socket(&disk));
     }
 
     async fn handle(

@@ -27,8 +27,7 @@ def look_up(columns: list[Column], request: Request, has_dictionaries: bool) -> 
     for column, known in zip(typed, _look_up([column.path for column in typed], request), strict=True):
         column.existing, column.obstacle = known["type"], known.get("obstacle")
         column.unit = column.unit and known.get("unit", column.unit)
-        # An older server returns no keys, and has only pins.
-        column.may_widen = "keys" in known and not known["is_pinned"]
+        column.may_widen = not known["is_pinned"]
         column.takes_fractions = known.get("takes_fractions", False)
         if known.get("is_guessed") or (column.may_widen and not (column.existing or column.obstacle)):
             guessed.add(column.path)

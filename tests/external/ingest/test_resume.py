@@ -1,9 +1,7 @@
 """`loghold append --resume` through a failover, and with a server that stores no progress."""
 
-import http.server
 import json
 import pathlib
-import threading
 
 import pytest
 
@@ -64,33 +62,3 @@ def test_records_that_the_journal_lacked_come_back_once_although_a_load_was_resu
     first.join("--take-over")
     assert resume(first, one, two, three) == (0, 6)
     assert logged(first) == list(range(6))
-
-
-class ServerWithoutSources(http.server.BaseHTTPRequestHandler):
-    """Responds like a server of an earlier version."""
-
-    def respond(self, status: int, body: dict[str, object]) -> None:
-        content = json.dumps(body).encode()
-        self.send_response(status)
-        self.send_header("Content-Length", str(len(content)))
-        self.end_headers()
-        self.wfile.write(content)
-
-    def do_GET(self) -> None:
-        self.respond(404, {"code": "not_found", "detail": "there is no such route"})
-
-    def do_POST(self) -> None:
-        self.rfile.read(int(self.headers["Content-Length"]))
-        self.respond(201, {"first": 1, "records": 1, "durability": "disk"})
-
-
-def test_an_earlier_server_takes_files_but_no_resume(idle: Daemon) -> None:
-    file = write(idle.place / "a.jsonl", range(1))
-    with http.server.HTTPServer(("127.0.0.1", 0), ServerWithoutSources) as server:
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        try:
-            words = ("append", "a", file, "--server", server.server_port)
-            assert idle.run(*words).stdout == "appended 1 record to a\n"
-            assert "does not track load progress; nothing was appended" in idle.run(*words, "--resume", code=1).stderr
-        finally:
-            server.shutdown()

@@ -28,11 +28,8 @@ use serde_json::value::RawValue;
 use crate::chunk_operations::context::Context;
 use crate::chunk_operations::operation::{Operation, RowSink};
 
-/// The file name of the server's control socket, in the first data directory. Earlier versions used another name and
-/// another protocol.
+/// The file name of the server's control socket, in the first data directory.
 pub const SOCKET: &str = ".ask";
-
-const LEGACY_SOCKET: &str = ".serve";
 
 /// The prefixes of the environment variables that select an object store's endpoint and credentials.
 const STORE_VARIABLE_PREFIXES: [&str; 3] = ["AWS_", "GOOGLE_", "AZURE_"];
@@ -133,9 +130,7 @@ pub fn version_mismatch_error(error: &serde_json::Error) -> CommandError {
 /// stale, and is removed.
 pub fn listen(dir: &Path) -> io::Result<UnixListener> {
     let disk = host::Disk::open(dir)?;
-    for name in [SOCKET, LEGACY_SOCKET] {
-        remove_socket(&disk, name)?;
-    }
+    remove_socket(&disk)?;
     let was_free = host::if_exists(disk.stat(Path::new(SOCKET)))?.is_none();
     let listener = with_short_path(dir, |path| UnixListener::bind(path));
     if was_free && listener.is_err() {
@@ -146,9 +141,9 @@ pub fn listen(dir: &Path) -> io::Result<UnixListener> {
 }
 
 /// Removes a stale socket. A regular file of the same name is not Loghold's, and is left alone.
-pub fn remove_socket(disk: &host::Disk, name: &str) -> io::Result<()> {
-    match host::if_exists(disk.stat(Path::new(name)))? {
-        Some(stat) if stat.kind == host::Kind::Other => disk.remove_file(Path::new(name)),
+pub fn remove_socket(disk: &host::Disk) -> io::Result<()> {
+    match host::if_exists(disk.stat(Path::new(SOCKET)))? {
+        Some(stat) if stat.kind == host::Kind::Other => disk.remove_file(Path::new(SOCKET)),
         _ => Ok(()),
     }
 }

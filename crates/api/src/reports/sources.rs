@@ -24,13 +24,11 @@ const MODES: [(LoadMode, &str); 3] =
 pub struct SourcesReport {
     /// Those that the stream would forget first come first.
     pub sources: Vec<SourceReport>,
-    /// Whether the server stores labels.
-    #[serde(default)]
+    /// Always true: the server stores labels.
     pub has_labels: bool,
     /// Whether the stream may contain records from files that it does not track.
     pub is_incomplete: bool,
     /// Whether a recovery has lost the progress of loads, so that none may resume until `load-progress` is reset.
-    #[serde(default)]
     pub is_progress_lost: bool,
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use api::reports::column_plan::{ColumnPlan, column_notes, csv_header, lookup_failure, rename_csv};
 use api::reports::columns::Columns as ColumnsResponse;
 use api::reports::columns::{ColumnType, ColumnsMode, ColumnsRequest, Comparison, DECLARED_COLUMNS_MAX};
+use api::reports::stream::StreamReport;
 use bytes::Bytes;
 use cli::process::exit::{Cause, CommandError, CommandResult, Exit};
 use intake::{ColumnTypes, Format};
@@ -21,7 +22,6 @@ use crate::load::input::{Input, record_bytes_max};
 use crate::load::options::{LoadOptions, TEXT};
 use crate::load::path_values::{Additions, PathValue, name_conflict};
 use crate::parquet::{ParquetLoad, conflict_notes, listed};
-use crate::report::StreamDetails;
 
 /// How long a request is retried if the load can do without it. It may need the store, which an append does not.
 const OPTIONAL_TIMEOUT: Duration = Duration::from_secs(15);
@@ -154,7 +154,7 @@ impl Columns {
             let query = [("column", TEXT), ("type", &kind)];
             self.client.stream_request(Method::PUT, &[&self.stream, "pins"], &query).timeout(RESPONSE_TIMEOUT)
         };
-        let response = self.runtime.block_on(self.client.fetch_json::<StreamDetails>(request));
+        let response = self.runtime.block_on(self.client.fetch_json::<StreamReport>(request));
         response.map(|stream| warn_of_affected(&stream.affected)).map_err(|failure| match failure.cause {
             Cause::MissingScope => {
                 failure.hint("set the pin once with another token; --parse then leaves it alone")

@@ -30,7 +30,6 @@ pub(super) struct KnownFiles {
     by_inode: BTreeMap<Inode, Vec<EntryId>>,
     by_sample: HashMap<u64, Vec<EntryId>>,
     lengths_by_head: BTreeMap<u32, BTreeSet<u64>>,
-    pub(super) has_labels: bool,
     pub(super) is_incomplete: bool,
     pub(super) is_progress_lost: bool,
 }
@@ -54,8 +53,8 @@ impl Entry {
 
 impl From<SourcesReport> for KnownFiles {
     fn from(report: SourcesReport) -> KnownFiles {
-        let SourcesReport { sources, has_labels, is_incomplete, is_progress_lost } = report;
-        let mut known = KnownFiles { has_labels, is_incomplete, is_progress_lost, ..KnownFiles::default() };
+        let SourcesReport { sources, is_incomplete, is_progress_lost, .. } = report;
+        let mut known = KnownFiles { is_incomplete, is_progress_lost, ..KnownFiles::default() };
         for source in sources {
             let Some(key) = decode_key(&source.key) else { continue };
             let state = source

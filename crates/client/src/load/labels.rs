@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use api::reports::sources::{LABELS_MAX, LabelRequest, LabelsRequest, LabelsResponse, SourcesReport};
+use api::reports::stream::StreamReport;
 use bytes::Bytes;
 use cli::process::exit::CommandResult;
 use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
 
 use crate::client::{ApiClient, RESPONSE_TIMEOUT};
-use crate::report::StreamDetails;
 
 /// Returns false if another load has changed a label since it was read.
 pub(super) async fn store(client: &ApiClient, stream: &str, labels: &[LabelRequest]) -> CommandResult<bool> {
@@ -35,16 +35,14 @@ pub(crate) async fn copy_progress(
     to: &str,
     records: u64,
 ) -> CommandResult<()> {
-    let Some(report) = client.get_if_supported::<SourcesReport>(&[from, "sources"]).await? else {
-        return Ok(());
-    };
+    let report: SourcesReport = client.get(&[from, "sources"]).await?;
     if report.sources.is_empty() || from == to {
         return Ok(());
     }
-    let source: StreamDetails = client.get(&[from]).await?;
+    let source: StreamReport = client.get(&[from]).await?;
     let own: SourcesReport = client.get(&[to, "sources"]).await?;
     let own: BTreeSet<_> = own.sources.into_iter().map(|source| source.key).collect();
-    let is_whole = source.row.rows == Some(records) && report.has_labels;
+    let is_whole = source.row.rows == Some(records);
     let copied =
         report.sources.into_iter().filter(|source| !source.is_doubtful && !own.contains(&source.key));
     let labels = copied.map(|source| LabelRequest {

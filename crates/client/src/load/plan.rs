@@ -117,7 +117,7 @@ pub(super) fn plan(
 
     parquet.finish_validation(notes);
     columns.plan_added(Some(&parquet))?;
-    let labels = if known.has_labels { steps.finish() } else { Vec::new() };
+    let labels = if is_tracked { steps.finish() } else { Vec::new() };
     let columns = Mutex::new(columns);
     let load = Load { options: options.clone(), notes: notes.clone(), planned, columns, line_pin, losses };
     Ok(Plan { load, labels, keys, is_incomplete: known.is_incomplete })
@@ -266,17 +266,7 @@ async fn fetch_known(
     if !options.resumes() && inputs.iter().all(|(input, _)| input.file.is_none() || input.is_spooled()) {
         return Ok(None);
     }
-    let report = client.get_if_supported::<SourcesReport>(&[&options.stream, "sources"]).await?;
-    if options.resumes() && report.is_none() {
-        let message = format!("the server at {} does not track load progress", client.server);
-        return Err(CommandError::new(Exit::Error, message).hint("--resume needs a server of this version"));
-    }
-    if options.resumes() && report.as_ref().is_some_and(|report| !report.has_labels) {
-        client.notes.print_line(
-            "warning: the server does not store the paths of files, so an edited file counts as new",
-        );
-    }
-    Ok(report)
+    client.get(&[&options.stream, "sources"]).await.map(Some)
 }
 
 fn hash(

@@ -20,6 +20,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use api::reports::columns::ColumnType;
+use api::reports::stream::StreamReport;
 use arrow_array::RecordBatch;
 use cli::process::exit::{CommandError, CommandResult};
 use cli::process::input::display_name;
@@ -34,7 +35,6 @@ use crate::parquet::records::RecordBuilder;
 use crate::parquet::schema::{Column, SourceColumns, file_columns};
 use crate::parquet::types::{Fields, TableTypes, fields_of};
 use crate::parquet::whole_columns::Records;
-use crate::report::StreamDetails;
 
 pub(crate) use caveats::listed;
 pub(crate) use decoder::is_parquet;
@@ -94,7 +94,7 @@ impl ParquetLoad {
     pub(crate) async fn new(client: &ApiClient, source: Option<&str>) -> CommandResult<ParquetLoad> {
         let mut load = ParquetLoad::default();
         if let Some(name) = source {
-            let stream: StreamDetails = client.get(&[name]).await?;
+            let stream: StreamReport = client.get(&[name]).await?;
             load.source = Some(Arc::new(SourceColumns::new(&stream)));
         }
         Ok(load)

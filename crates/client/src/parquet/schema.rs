@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
 
 use api::reports::columns::ColumnType;
+use api::reports::stream::StreamReport;
 use arrow_schema::{DataType, Field, Fields};
 use intake::export::SYSTEM_NAMES;
 use sealer::{Kind, Pin};
 
 use crate::parquet::caveats::{Caveat, Caveats};
 use crate::parquet::scalars::{Scalar, write_string};
-use crate::report::StreamDetails;
 
 #[derive(Debug)]
 pub(super) struct Column {
@@ -97,7 +97,7 @@ pub(super) fn label_of(key: &str) -> String {
 }
 
 impl SourceColumns {
-    pub(super) fn new(stream: &StreamDetails) -> SourceColumns {
+    pub(super) fn new(stream: &StreamReport) -> SourceColumns {
         let entry = |name: &str, path: &str, kind: &str| {
             (name.to_owned(), SourceColumn { path: path.to_owned(), kind: kind.parse().ok() })
         };

@@ -84,13 +84,8 @@ impl LogClient {
     }
 
     pub(crate) fn truncate(&self, arguments: TruncateArguments) -> CommandResult<Trimmed> {
-        // Older servers reject the `force` parameter whatever its value, so send it only if it is set.
-        let force = if arguments.force { "&force=true" } else { "" };
-        parse_response(self.post(
-            &format!("/v1/log/truncate?last={}{force}", arguments.after),
-            None,
-            Bytes::new(),
-        ))
+        let TruncateArguments { after, force } = arguments;
+        parse_response(self.post(&format!("/v1/log/truncate?last={after}&force={force}"), None, Bytes::new()))
     }
 
     fn post(&self, path: &str, key: Option<&str>, body: Bytes) -> io::Result<(StatusCode, Bytes)> {

@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use api::health::condition::CONDITION_CODES;
+use api::reports::stream::LogReport;
 use api::reports::table::ConsumerReport;
 use axum::body::Body;
 use budget::{Budget, MemoryPool};
@@ -34,7 +35,6 @@ use crate::http::routing::context::RequestContext;
 use crate::http::routing::headers::accepts;
 use crate::http::routing::parameters::NoParams;
 use crate::http::state::ApiState;
-use crate::http::streams::log::LogReport;
 use crate::limits::rejections::RejectionKey;
 
 /// Cardinality limit of the per-consumer series.

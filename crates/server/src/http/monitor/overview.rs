@@ -12,6 +12,7 @@ use api::health::ServerComponents;
 use api::health::condition::HealthCondition;
 use api::plans::progress::{SealProgressReport, seal_progress};
 use api::reports::alerts::AlertRuleReport;
+use api::reports::stream::LogReport;
 use api::reports::table::PlannedTable;
 use axum::body::Body;
 use cli::process::exit::{CommandError, CommandResult};
@@ -37,7 +38,6 @@ use crate::http::routing::parameters::{BoolParam, NoParams, is_on};
 use crate::http::state::events::{EventId, encode_event};
 use crate::http::state::history::{History, Sample};
 use crate::http::state::{ApiState, unix_ms};
-use crate::http::streams::log::LogReport;
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct Sealing {

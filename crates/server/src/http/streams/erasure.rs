@@ -1,11 +1,11 @@
 //! Handlers that remove rows from a stream's table: erasure of individual records (for GDPR, for example), and
 //! accepting the loss of damaged files.
 
+use api::reports::erasure::ErasingReport;
 use api::reports::loss::LossReport;
-use quantity::milliseconds;
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-use streams::{AcceptLoss, ERASED_MAX, Erase, ErasureProgress, Target, blocking};
+use serde::Deserialize;
+use streams::{AcceptLoss, ERASED_MAX, Erase, Target, blocking};
 
 use crate::http::response::{Json, Problem};
 use crate::http::routing::body;
@@ -14,77 +14,6 @@ use crate::http::routing::parameters::{BoolParam, NoParams, PositionParam, is_on
 
 /// Size limit of an erasure request's body. Fits `ERASED_MAX` record ids, each with 20 digits and some white space.
 const BODY_BYTES_MAX: usize = 32 * ERASED_MAX;
-
-const BEYOND_REACH: [&str; 3] = [
-    "backups, old versions in the bucket, logs in set-aside/, replicas of the log and their servers, and what readers \
-     have stored",
-    "local chunk stores and other servers, which delete their copies automatically, but only while running",
-    "the names of columns that these records created",
-];
-
-/// The progress of erasures. Each count is the number of records whose values may still exist in that place.
-#[derive(Debug, Serialize, JsonSchema)]
-pub(crate) struct ErasingReport {
-    in_table: u64,
-    /// Replaced files in the store, and the server's cached copies of them.
-    in_files: u64,
-    /// The time until these files are deleted.
-    files_stay_ms: Option<u64>,
-    in_log: u64,
-    /// The consumers that have not read past the records yet.
-    log_waits_for: Option<String>,
-    /// Whether the log keeps them, because the stream has the cleanup-policy compact.
-    is_log_kept: bool,
-    /// The number of other records that are deleted from the log with these, because it deletes whole files. Their rows
-    /// remain.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    others_leaving_log: Option<u64>,
-    /// The number of keys that would revert to an older value. Counted only in a dry run, and if the table is readable.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    keys_reverted: Option<u64>,
-    /// The stream's last record, returned by a dry run. Request it before selecting the records, and pass it as
-    /// `as-of`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    as_of: Option<String>,
-    /// When the server opened the stream. If this changes, an erasure may have been lost in a failover: retry it with
-    /// `as-of`.
-    opened_ms: u64,
-    /// Why the last step failed. The step is retried automatically.
-    failure: Option<String>,
-    /// The places where the server cannot remove values.
-    beyond_reach: Vec<&'static str>,
-}
-
-impl From<ErasureProgress> for ErasingReport {
-    fn from(erasing: ErasureProgress) -> ErasingReport {
-        let ErasureProgress {
-            in_table,
-            in_files,
-            remaining_grace: files_stay_for,
-            in_log,
-            log_blocked_by: log_waits_for,
-            is_log_kept,
-            failure,
-            opened_ms,
-            ..
-        } = erasing;
-        let files_stay_ms = files_stay_for.map(milliseconds);
-        ErasingReport {
-            in_table,
-            in_files,
-            files_stay_ms,
-            in_log,
-            log_waits_for,
-            is_log_kept,
-            others_leaving_log: None,
-            keys_reverted: None,
-            as_of: None,
-            opened_ms,
-            failure,
-            beyond_reach: BEYOND_REACH.into(),
-        }
-    }
-}
 
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]

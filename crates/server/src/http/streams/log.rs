@@ -3,10 +3,9 @@
 
 use std::sync::Arc;
 
-use api::reports::path::PathReport;
 use api::reports::protocol::{Appended, FRAMES, Trimmed};
 use api::reports::served_log::RECORD_BYTES_MAX;
-use api::reports::table::ConsumerReport;
+use api::reports::stream::LogReport;
 use axum::body::Body;
 use budget::Reservation;
 use bytes::Bytes;
@@ -15,12 +14,11 @@ use futures_util::StreamExt;
 use futures_util::stream::{once, unfold};
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use hyper::{Method, Response};
-use rtrans::TransId;
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use streams::{
-    Append, BodyFormat, Commit, Committed, CreateConsumer, LogRetention, LogState, OverrideLogRetention,
-    ReadSpec, RecordRef, RemoveConsumer, StartPosition, Stream, Streams, Target, Trim, Truncate, blocking,
+    Append, BodyFormat, Commit, Committed, CreateConsumer, LogRetention, OverrideLogRetention, ReadSpec,
+    RecordRef, RemoveConsumer, StartPosition, Stream, Streams, Target, Trim, Truncate, blocking,
 };
 use tokio::sync::mpsc;
 
@@ -42,20 +40,6 @@ const DEFAULT_RECORD_LIMIT: u64 = 1000;
 
 /// The memory that an append reserves for each record, in addition to its bytes, until the record is written.
 const RECORD_OVERHEAD: usize = 64;
-
-/// The state of the log. Its fields are stable.
-#[derive(Debug, Serialize, JsonSchema)]
-pub(crate) struct LogReport {
-    #[serde(flatten)]
-    path: PathReport,
-    first: Option<u64>,
-    last: Option<u64>,
-    /// The id of the next record. A log has one even if all its records were trimmed.
-    next: u64,
-    pub(crate) consumers: Vec<ConsumerReport>,
-    /// The log retention rules (`--keep`) in effect.
-    keep: Vec<String>,
-}
 
 #[derive(Debug, Deserialize, JsonSchema)]
 pub(crate) struct ReadParams {
@@ -134,22 +118,6 @@ pub(crate) struct LogRetentionParams {
     /// Log retention: an age such as 7d, a size such as 10GiB, `unseen` for records that a consumer has not read, or
     /// `all`; repeatable
     keep: Vec<LogRetentionParam>,
-}
-
-impl LogReport {
-    pub(crate) fn of(
-        stream: &Stream,
-        LogState { first, next, consumers, retention: keep }: LogState,
-    ) -> LogReport {
-        LogReport {
-            path: PathReport::new(stream.location().path()),
-            first: first.map(TransId::get),
-            last: first.and(next.previous()).map(TransId::get),
-            next: next.get(),
-            consumers: consumers.into_iter().map(ConsumerReport::from).collect(),
-            keep: keep.iter().map(LogRetention::to_string).collect(),
-        }
-    }
 }
 
 fn target_stream(call: &RequestContext) -> Result<Stream, Problem> {

@@ -11,13 +11,14 @@ pub(crate) mod log;
 pub(crate) mod record_stream;
 pub(crate) mod settings;
 
-use api::reports::alerts::AffectedQuery;
+use api::reports::erasure::ErasingReport;
 use api::reports::protocol::NO_ID;
 use api::reports::settings::SettingReport;
+use api::reports::stream::{ColumnReport, LogReport, PinReport, Removed, StreamReport};
 use api::reports::table::{StreamRow, StreamsReport};
 use cli::process::secrets::redact_urls;
 use schemars::JsonSchema;
-use sealer::{Dataset, Kind, NewestRows, Pin, Shape, ShapedColumn};
+use sealer::{Dataset, NewestRows, Pin, Shape};
 use serde::{Deserialize, Serialize};
 use streams::{CancelPins, ErasureProgress, NamedStream, Remove, RemoveById, Resume, Target, blocking};
 
@@ -28,8 +29,6 @@ use crate::http::routing::context::RequestContext;
 use crate::http::routing::parameters::{BoolParam, CountParam, NoParams, is_on};
 use crate::http::state::ApiState;
 use crate::http::streams::affected::Readers;
-use crate::http::streams::erasure::ErasingReport;
-use crate::http::streams::log::LogReport;
 use crate::views;
 
 /// Default and maximum number of rows in a preview.
@@ -55,87 +54,6 @@ pub(crate) struct RowsReport {
     columns: Vec<String>,
     /// The cells of each row as strings, newest row first. Cells are truncated to 200 characters.
     rows: Vec<Vec<Option<String>>>,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-pub(crate) struct StreamReport {
-    #[serde(flatten)]
-    row: StreamRow,
-    #[serde(flatten)]
-    log: LogReport,
-    /// An id that no other stream has had, whatever its name. Null after an upgrade until the store first responds.
-    id: Option<String>,
-    /// The URL of its store.
-    store: String,
-    columns: Vec<ColumnReport>,
-    /// The table's pins (type overrides).
-    pins: Vec<PinReport>,
-    /// The types that producers have declared. They may widen, and `auto` is left to the first value.
-    guesses: Vec<PinReport>,
-    /// Notes about records and keys that have no column, and about rejected appends.
-    notes: Vec<String>,
-    /// The table retention (TTL) limits.
-    expire: Vec<String>,
-    settings: Vec<SettingReport>,
-    /// Null unless an erasure is pending.
-    erasing: Option<ErasingReport>,
-    /// In the response to a pin, the alert rules and views whose result it has changed.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    affected: Vec<AffectedQuery>,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-pub(crate) struct PinReport {
-    path: String,
-    /// Its type with the format, such as `fields(logfmt)`, or `dropped`.
-    #[serde(rename = "type")]
-    kind: String,
-    /// The version of a pattern or of `syslog`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    version: Option<u32>,
-}
-
-/// How the dates or timestamps of a column were written, unless `_exact` has them.
-#[derive(Debug, Serialize, JsonSchema)]
-pub(crate) struct SentAs {
-    /// A format for `strftime`.
-    format: String,
-    /// How far their time zone is ahead of UTC.
-    offset_minutes: i64,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-pub(crate) struct ColumnReport {
-    /// The column's path in a record, as used by a pin.
-    path: String,
-    /// The column's name in SQL.
-    name: String,
-    #[serde(rename = "type")]
-    kind: String,
-    /// The record that created the column.
-    since: u64,
-    /// The record whose fractional value widened the column from long to double.
-    widened_at: Option<u64>,
-    is_pinned: bool,
-    /// Whether the column was renamed because another key already had its name.
-    is_renamed: bool,
-    /// The number of values that are stored in `_rest` instead of the column.
-    misfits: u64,
-    first_misfit: Option<u64>,
-    /// The number of cells that were converted; their original form is in `_exact`.
-    conversions: u64,
-    /// A pin type that would fit all misfits.
-    mend: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    sent_as: Option<SentAs>,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-pub(crate) struct Removed {
-    removed: String,
-    /// The stream id, returned by a dry run.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    id: Option<String>,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -174,54 +92,6 @@ impl ShowParams {
             row.last_hour.clear();
         }
     }
-}
-
-impl From<ShapedColumn> for ColumnReport {
-    fn from(column: ShapedColumn) -> ColumnReport {
-        let advised_type = advised_pin(&column).map(|kind| kind.to_string());
-        let ShapedColumn {
-            path,
-            name,
-            since,
-            widened_at,
-            is_pinned,
-            is_renamed,
-            misfits,
-            first_misfit,
-            conversions,
-            ..
-        } = column;
-        let kind = column.kind.to_string();
-        ColumnReport {
-            path,
-            name,
-            kind,
-            since,
-            widened_at,
-            is_pinned,
-            is_renamed,
-            misfits,
-            first_misfit,
-            conversions,
-            mend: advised_type,
-            sent_as: column.sent_as.map(|(format, offset_minutes)| SentAs { format, offset_minutes }),
-        }
-    }
-}
-
-/// The schema knows a type that takes the misfits. A pin also rewrites the other cells, so text takes the place of a type
-/// that may not hold those.
-fn advised_pin(column: &ShapedColumn) -> Option<Kind> {
-    let fitting = column.mend?;
-    let is_narrower = match (column.kind, fitting) {
-        (Kind::Decimal(digits, scale), Kind::Decimal(new_digits, new_scale)) => {
-            new_scale < scale || new_digits - new_scale < digits - scale
-        }
-        // A converted cell may have been a string.
-        (Kind::Time, Kind::Long | Kind::Double) => column.conversions > 0,
-        _ => false,
-    };
-    Some(if is_narrower { Kind::Text } else { fitting })
 }
 
 pub(crate) fn list(call: &RequestContext, params: ShowParams) -> Result<Json<StreamsReport>, Problem> {
