@@ -26,9 +26,6 @@ await_daemon() {
 }
 """
 
-# The manual shows the addresses as `serve` prints them on a terminal, which a Rust test compares. Here they go to a file.
-TERMINAL_ADDRESSES = re.compile(r"^web UI and HTTP API (.*)\nIceberg catalog and S3 (.*)\nKafka ")
-
 CLICKHOUSE = "import sys, chdb.session; own = chdb.session.Session(); [print(own.query(one), end='') for one in sys.stdin.read().split(';') if one.strip()]"
 
 
@@ -81,8 +78,7 @@ def run(reader: Daemon, typed: list[Example]) -> None:
         done = subprocess.run(words, cwd=reader.place, env=variables, stdin=subprocess.DEVNULL, stdout=output, stderr=output, timeout=180, check=False)
     assert done.returncode == 0, printed.read_text()
     for example, output_of_fence in zip(typed, printed.read_text().split(f"{NEXT_FENCE}\n"), strict=True):
-        promised = TERMINAL_ADDRESSES.sub(r"address \2\noperators \1\nkafka ", example.promised)
-        assert not promised or is_like(promised, output_of_fence), f"{example.code}\n{output_of_fence}"
+        assert not example.promised or is_like(example.promised, output_of_fence), f"{example.code}\n{output_of_fence}"
 
 
 def is_like(promised: str, printed: str) -> bool:

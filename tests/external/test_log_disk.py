@@ -129,7 +129,7 @@ def test_a_full_disk_takes_positions_and_a_trim_and_goes_on_in_the_room_that_thi
     assert log.check() == []
 
 
-@pytest.mark.parametrize("level", ["memory", "os", "disk"])
+@pytest.mark.parametrize("level", ["os", "disk"])
 @pytest.mark.parametrize("parameters", FORMATS.values(), ids=FORMATS)
 def test_a_full_disk_leaves_the_first_records_of_the_input_and_no_later_ones(binary, small_tmpfs, parameters, level):
     log = LogProgram(binary, small_tmpfs / "log")
@@ -140,7 +140,7 @@ def test_a_full_disk_leaves_the_first_records_of_the_input_and_no_later_ones(bin
     printed, records = ids_in(full.stdout), log.records()
     assert printed == list(range(1, len(printed) + 1)), "an id was printed twice, or none"
     assert records and records == wanted[: len(records)], "a later record took the place of one that found no room"
-    assert level == "memory" or len(printed) <= len(records)
+    assert len(printed) <= len(records)
 
 
 def test_a_backup_that_finds_no_room_is_no_log_and_says_what_to_do_with_it(binary, place, small_tmpfs):

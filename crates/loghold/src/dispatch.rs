@@ -71,7 +71,7 @@ pub(crate) fn run(arguments: Arguments) -> CommandResult<ExitCode> {
         Command::Status { check, watched } => status::run(&watched, settings, check),
         Command::Top { interval, watched } => status::top::run(interval, &watched, settings),
         Command::Serve(arguments) => {
-            if arguments.json_messages || arguments.json_log {
+            if arguments.json_messages {
                 cli::terminal::output::enable_json_logs();
             }
             server::run()

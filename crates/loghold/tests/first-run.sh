@@ -62,13 +62,9 @@ mkfifo addresses
 server=$!
 # The server prints its addresses once it is listening. The pipe stays open while it runs.
 exec 3< addresses
-while read -r role address <&3; do
-    [ "$role" != address ] || catalog=$address
-    [ "$role" != operators ] || { export LOGHOLD_HTTP="${address#http://}"; break; }
-done
-[ -n "${LOGHOLD_HTTP:-}" ] || { cat serve.log >&2; exit 1; }
-# These are the labels that a terminal gets.
-printf '%-23s %s\n' 'web UI and HTTP API' "$address" 'Iceberg catalog and S3' "$catalog"
+read -r http <&3 && read -r catalog <&3 || { cat serve.log >&2; exit 1; }
+printf '%s\n' "$http" "$catalog"
+export LOGHOLD_HTTP="${http##*http://}"
 echo "\$ export LOGHOLD_HTTP=$LOGHOLD_HTTP"
 
 say 'The first record creates a stream and its table. The response follows the fsync of the log (WAL).'

@@ -1,6 +1,5 @@
 //! What the server prints once it listens.
 
-use std::io::{IsTerminal, stdout};
 use std::net::SocketAddr;
 
 use cli::process::exit::CommandResult;
@@ -38,22 +37,13 @@ struct ServedBucket {
 }
 
 impl StartupReport {
-    /// Scripts read the labels and their order, so only a terminal gets those that explain themselves.
     fn lines(&self) -> Vec<(&'static str, String)> {
-        let http = self.http.clone();
-        let s3 = self.s3.clone();
-        let [kafka, postgres] =
-            [self.kafka, self.postgres].map(|port| port.map(|address| address.to_string()));
-        let ports = if stdout().is_terminal() {
-            [
-                ("web UI and HTTP API", http),
-                ("Iceberg catalog and S3", s3),
-                ("Kafka", kafka),
-                ("PostgreSQL", postgres),
-            ]
-        } else {
-            [("address", s3), ("operators", http), ("kafka", kafka), ("postgres", postgres)]
-        };
+        let ports = [
+            ("web UI and HTTP API", self.http.clone()),
+            ("Iceberg catalog and S3", self.s3.clone()),
+            ("Kafka", self.kafka.map(|address| address.to_string())),
+            ("PostgreSQL", self.postgres.map(|address| address.to_string())),
+        ];
         let buckets =
             self.buckets.iter().map(|bucket| ("bucket", format!("s3://{}  {}", bucket.name, bucket.url)));
         ports.into_iter().filter_map(|(label, address)| Some((label, address?))).chain(buckets).collect()

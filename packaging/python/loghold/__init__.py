@@ -37,7 +37,7 @@ if typing.TYPE_CHECKING:
     import polars
     import pyarrow  # type: ignore[import-untyped, unused-ignore]
 
-__all__ = ["Client", "Hold", "Problem", "Record", "Stream"]
+__all__ = ["Client", "Problem", "Record", "Stream"]
 
 T = typing.TypeVar("T")
 
@@ -322,10 +322,6 @@ class Client:
             with answer:
                 raise _problem_of(answer)
         return contextlib.closing(answer)
-
-
-# The released name of the client.
-Hold = Client
 
 
 class Stream:

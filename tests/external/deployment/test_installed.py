@@ -79,7 +79,7 @@ def test_pip_brings_the_program_and_a_client(binary, place):
     serving = Serving(hold, None, "--http", "0", "--log", str(place / "log"))
     program = """
 import json, loghold
-hold = loghold.Hold()
+hold = loghold.Client()
 with hold.scan("blocks", 5, 9, table="a") as rows:
     found = rows.collect()["block_number"].to_list()
     held = len(hold._json("GET", "leases", {})["leases"])

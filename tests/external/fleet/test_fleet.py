@@ -149,7 +149,7 @@ def test_a_worker_answers_for_what_others_have(fleet):
             hold.environment["LOGHOLD_WORKER"] = name
             served[name] = Serving(hold, None, "--fleet", fleet.url, "--bucket", "fleet", "--http", "0")
         until(lambda: len(fleet.status()) == 2, "both have joined")
-        fleet.run("plan", "--copies", "1")
+        fleet.run("place", "--copies", "1")
         until(lambda: sum(row["chunks_missing"] for row in fleet.status().values()) == 0 and min(fleet.copies("ab")) == 1, "all is in place")
         of_b = json.loads(fleet.run("route", "trial", str(fleet.blocks_of("b")[0]), "-o", "json").stdout)[0]
         key = of_b["path"].removeprefix("s3://fleet/") + "/records.parquet"
@@ -212,13 +212,13 @@ def test_what_a_worker_fetches_comes_from_others(fleet, request):
         # Each worker reads one footer from the store, for the columns of its table.
         before = files_fetched() + BLOCKS // 10 + 1
         join("a")
-        fleet.run("plan", "--copies", "1")
+        fleet.run("place", "--copies", "1")
         until(lambda: min(fleet.copies("a")) == 1 and files_fetched() >= before, "it has all")
         assert files_fetched() == before
         join("b")
         damaged = next((fleet.place / "a").glob("dataset_id=*/first_block=50/**/records.parquet"))
         damaged.write_bytes(bytes(damaged.stat().st_size))
-        fleet.run("plan", "--copies", "2")
+        fleet.run("place", "--copies", "2")
         until(lambda: min(fleet.copies("ab")) == 2 and files_fetched() >= before + 2, "both have all")
         assert files_fetched() == before + 2, "only a footer and what was damaged there come from the store"
         [whole] = until(lambda: list((fleet.place / "b").glob("dataset_id=*/first_block=50/**/records.parquet")), "it is there")
@@ -238,7 +238,7 @@ def test_nobody_waits_for_a_dead_store_or_worker_while_another_one_has_the_bytes
             hold.environment |= {"LOGHOLD_WORKER": name, "LOGHOLD_CAPACITY": "1GiB", "LOGHOLD_SIGN_EVERY": "1s"}
             served[name] = Serving(hold, None, "--fleet", fleet.url, "--bucket", "fleet")
         until(lambda: len(fleet.status()) == 3, "all have joined")
-        fleet.run("plan", "--copies", "2")
+        fleet.run("place", "--copies", "2")
         until(lambda: min(fleet.copies("abc")) == 2, "all is in place")
         # Chunks that `a` does not have, but `b` and `c` do.
         elsewhere = sorted(set(fleet.blocks_of("b")) & set(fleet.blocks_of("c")))[:6]
@@ -277,7 +277,7 @@ def test_a_worker_that_nobody_has_queried_knows_its_table_while_the_store_is_awa
     serving = Serving(hold, None, "--fleet", fleet.url, "--bucket", "fleet")
     try:
         until(lambda: "a" in fleet.status(), "it has joined")
-        fleet.run("plan")
+        fleet.run("place")
         until(lambda: min(fleet.copies("a")) == 1, "it has all")
         # Unlike `rglob`, `walk` tolerates a staging directory that vanishes.
         until(lambda: any("names.json" in files for _, _, files in os.walk(hold.data_dir)), "it has found the table")
@@ -342,7 +342,7 @@ def test_a_worker_asks_the_store_as_often_as_its_costs_say(fleet, request):
     serving = Serving(hold, None, "--fleet", fleet.url, "--bucket", "fleet")
     try:
         until(lambda: "a" in fleet.status(), "it has joined")
-        fleet.run("plan")
+        fleet.run("place")
         until(lambda: min(fleet.copies("a")) == 1 and fleet.status()["a"]["chunks_missing"] == 0, "it has all")
         threading.Event().wait(2)
         before = len(minio.requests)
@@ -361,16 +361,16 @@ def test_without_a_planner_or_a_store_everything_stays(fleet):
     fleet.join("a")
     fleet.join("b")
     until(lambda: len(fleet.status()) == 2, "both have joined")
-    fleet.run("plan", "--copies", "1")
+    fleet.run("place", "--copies", "1")
     until(lambda: min(fleet.copies()) == 1, "all is in place")
     store = fleet.place / "store"
     store.rename(fleet.place / "away")
     threading.Event().wait(3)
     assert min(fleet.copies()) == 1 and all(worker.process.poll() is None for worker in fleet.workers.values())
     (fleet.place / "away").rename(store)
-    fleet.run("plan", "--copies", "2")
+    fleet.run("place", "--copies", "2")
     until(lambda: min(fleet.copies()) == 2, "they go on")
-    fleet.run("plan")
+    fleet.run("place")
     threading.Event().wait(2)
     assert min(fleet.copies()) == 2, "what is not said stays as it was"
 
@@ -424,7 +424,7 @@ def test_every_surface_says_how_workers_do_whoever_plans(fleet):
         expect(hold, operator, "copies_missing", "planner_frozen", "workers_lost")
         told = fleet.run("status", code=4).stderr
         assert "planning is suspended" in told, told
-        assert "planning is suspended" in fleet.run("plan", "--dry-run", code=4).stderr
+        assert "planning is suspended" in fleet.run("place", "--dry-run", code=4).stderr
         assert fleet_metrics()["loghold_fleet_workers", "silent"] == 2
         for name in "abc":
             fleet.join(name)
@@ -535,14 +535,14 @@ def test_a_drain_waits_for_a_planner_that_has_seen_a_lost_worker(fleet):
 
 
 def test_wrong_calls_say_what_is_wrong(fleet):
-    assert "no worker has joined" in fleet.run("plan", code=3).stderr
+    assert "no worker has joined" in fleet.run("place", code=3).stderr
     assert "not in any chunk of this fleet" in fleet.run("route", "trial", "5", code=3).stderr
     assert "has ever joined" in fleet.run("drain", "nobody", code=3).stderr
     fleet.join("a")
     until(lambda: "a" in fleet.status(), "it has joined")
     run = fleet.hold("other").run("fleet", "join", "--fleet", fleet.url, "--name", "a", *SIGNS, code=1)
     assert "give each worker a unique name" in run.stderr
-    assert "no disk space for 30 copies" in fleet.run("plan", "--copies", "2", code=4).stdout
+    assert "no disk space for 30 copies" in fleet.run("place", "--copies", "2", code=4).stdout
 
 
 def test_a_hold_has_what_a_published_list_names(binary, place, origin):

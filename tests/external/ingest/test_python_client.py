@@ -18,7 +18,7 @@ ODD = [b"a\r", b"\r", b"", b"\xef\xbb\xbfmark", b"two\nlines\r\n", b"\n", b"\xff
 
 
 def test_records_are_stored_and_come_back_with_the_bytes_that_were_given(log: ServedLog) -> None:
-    hold = loghold.Hold(log.serve().address)
+    hold = loghold.Client(log.serve().address)
     assert hold.append(b"a\r", b"b\r") == 11
     assert log.records("11..") == [b"a\r", b"b\r"]
     hold.append(*ODD)
@@ -34,7 +34,7 @@ def test_records_are_stored_and_come_back_with_the_bytes_that_were_given(log: Se
 @pytest.mark.parametrize("records", [(), ("text",), (b"a", 3), (b"a", None)], ids=str)
 def test_what_has_no_bytes_is_refused_before_anything_is_appended(log: ServedLog, records: tuple[bytes, ...]) -> None:
     with pytest.raises((TypeError, ValueError)):
-        loghold.Hold(log.serve().address).append(*records)
+        loghold.Client(log.serve().address).append(*records)
     assert log.ids()[-1] == 10
 
 
@@ -45,7 +45,7 @@ def test_an_append_that_means_a_stream_names_the_right_call() -> None:
 
 def test_a_log_that_was_trimmed_to_nothing_has_no_records_until_the_next_one(log: ServedLog) -> None:
     log.run("trim", "--before", 11)
-    hold = loghold.Hold(log.serve().address)
+    hold = loghold.Client(log.serve().address)
     assert hold.read() == []
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
         followed = pool.submit(next, hold.follow("reader"))
@@ -56,23 +56,23 @@ def test_a_log_that_was_trimmed_to_nothing_has_no_records_until_the_next_one(log
 def test_a_follower_gets_each_record_once_through_a_proxy_that_loses_the_server(log: ServedLog) -> None:
     faults: list[int | str] = [502, "cut", 503, 504, "cut", 502]
     with proxy(log.serve().address, faults) as address:
-        assert [record.id for record in itertools.islice(loghold.Hold(address).follow("reader"), 10)] == list(range(1, 11))
+        assert [record.id for record in itertools.islice(loghold.Client(address).follow("reader"), 10)] == list(range(1, 11))
     assert not faults
 
 
 def test_an_append_and_a_commit_are_done_once_though_a_proxy_loses_their_answers(log: ServedLog) -> None:
     faults: list[int | str] = [504, 502, 503]
     with proxy(log.serve().address, faults) as address:
-        assert loghold.Hold(address).append(b"once") == 11
+        assert loghold.Client(address).append(b"once") == 11
         faults.append(502)
-        loghold.Hold(address).commit("reader", 11)
+        loghold.Client(address).commit("reader", 11)
     assert log.records("11..") == [b"once"] and log.consumers()["reader"]["position"] == 11
 
 
 @pytest.mark.parametrize(("status", "code"), [(502, "gateway"), (413, "not_loghold"), (301, "not_loghold"), (200, "not_loghold")])
 def test_the_page_of_a_proxy_is_a_problem_with_its_status(log: ServedLog, status: int, code: str) -> None:
     with proxy(log.serve().address, [status] * 100) as address:
-        hold = loghold.Hold(address, timeout=1)
+        hold = loghold.Client(address, timeout=1)
         for call in (hold.read, lambda: hold.append(b"x"), lambda: next(hold.follow("reader"))):
             with pytest.raises(loghold.Problem) as raised:
                 call()
@@ -82,4 +82,4 @@ def test_the_page_of_a_proxy_is_a_problem_with_its_status(log: ServedLog, status
 @pytest.mark.parametrize("address", ["htps://127.0.0.1:1", "http://me:secret@127.0.0.1:1", "127.0.0.1:1/?token=secret"])
 def test_an_address_is_refused_if_a_part_of_it_would_not_be_used(address: str) -> None:
     with pytest.raises(ValueError, match="the address must have the form"):
-        loghold.Hold(address)
+        loghold.Client(address)

@@ -41,7 +41,7 @@ def next_line(command: subprocess.Popen[bytes]) -> bytes:
 
 def of_stream(daemon: Daemon, name: str, expression: str) -> typing.Any:
     """Evaluates it in a process of its own, because the threads of an engine stay in the network in which they began."""
-    program = f"import loghold, pickle, sys; stream = loghold.Hold({daemon.address!r}).stream({name!r}); pickle.dump({expression}, sys.stdout.buffer)"
+    program = f"import loghold, pickle, sys; stream = loghold.Client({daemon.address!r}).stream({name!r}); pickle.dump({expression}, sys.stdout.buffer)"
     variables = daemon.environment | {"PYTHONPATH": str(pathlib.Path(loghold.__file__).parents[1])}
     return pickle.loads(subprocess.check_output([sys.executable, "-c", program], env=variables, timeout=RUN_SECONDS_MAX))
 
@@ -92,7 +92,7 @@ def test_python_takes_the_token_from_a_file(idle: Daemon, monkeypatch: pytest.Mo
     idle.serve("--http", "9701", "--http-token", tokens)
     idle.environment["LOGHOLD_HTTP"] = "9701"
     monkeypatch.setenv("LOGHOLD_HTTP_TOKEN_FILE", str(tokens))
-    loghold.Hold("127.0.0.1:9701").stream("s").append({"id": 9})
+    loghold.Client("127.0.0.1:9701").stream("s").append({"id": 9})
     assert json.loads(idle.run("tail", "s", "-n", "1", "--token-file", tokens).stdout) == {"id": 9}
 
 
@@ -129,7 +129,7 @@ def test_sql_and_python_pass_the_key_of_the_catalog_on(idle: Daemon) -> None:
     assert "LOGHOLD_CATALOG_KEY" in idle.run("sql", "SELECT 1", code=1).stderr
     assert idle.run("sql", "-o", "json", "SELECT max(id) AS id FROM orders", LOGHOLD_CATALOG_KEY=key).json() == [{"id": 8}]
     with pytest.raises(ValueError, match="LOGHOLD_CATALOG_KEY"):
-        loghold.Hold(idle.address).stream("orders").scan()
+        loghold.Client(idle.address).stream("orders").scan()
     assert of_stream(idle, "orders", f"stream.frame({key!r}).height") == 2
 
 
@@ -140,9 +140,9 @@ def test_sql_says_what_is_missing_and_how_to_get_it(daemon: Daemon) -> None:
 
 def test_python_appends_records_and_gets_a_typed_frame(daemon: Daemon) -> None:
     at = datetime.datetime(2026, 1, 2, 3, 4, 5, tzinfo=datetime.UTC)
-    orders = loghold.Hold(daemon.address).stream("web-orders")
+    orders = loghold.Client(daemon.address).stream("web-orders")
     with proxy(daemon.address, [503]) as address:
-        assert loghold.Hold(address).stream("web-orders").append({"id": 7, "total": 10, "paid": at}, b'{"id":8,"total":19.99}') == 1
+        assert loghold.Client(address).stream("web-orders").append({"id": 7, "total": 10, "paid": at}, b'{"id":8,"total":19.99}') == 1
     frame = of_stream(daemon, "web-orders", "stream.frame().sort('id').select('id', 'total', 'paid')")
     assert frame.rows() == [(7, 10.0, at), (8, 19.99, None)] and list(map(str, frame.dtypes[:2])) == ["Int64", "Float64"]
     assert orders.extend({"id": number, "text": "x" * 10_000} for number in range(2000)) == 2000

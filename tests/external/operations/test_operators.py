@@ -276,7 +276,7 @@ def test_metrics_count_answers_by_bucket_and_status_for_old_and_new_programs(ser
 
 def test_what_it_says_is_json_when_programs_gather_it(served, place):
     hold, start, files = served
-    serving = start("--json-log", "--allow-files")
+    serving = start("--json-messages", "--allow-files")
     write_descriptors(place / "none.json", [descriptor("blocks", 50, 60, {"a.parquet": f"file://{files}/none"})])
     hold.run("chunk", "get", "--allow-files", place / "none.json", code=None)
     lines = [json.loads(line) for line in serving.stop().stderr.splitlines()]
@@ -290,7 +290,7 @@ def test_what_sealers_and_followers_print_is_json_too(binary, place):
     settings = f'[[seal]]\nplan = "{place}/plan.toml"\nlog = "{log.directory}"\n[[apply]]\nfrom = "file://{place}/store"\n'
     (place / "settings.toml").write_text(settings)
     hold = Hold(binary, place / "data")
-    serving = Serving(hold, None, "--http", "0", "--json-log", "--config", place / "settings.toml")
+    serving = Serving(hold, None, "--http", "0", "--json-messages", "--config", place / "settings.toml")
     until(lambda: len(hold.ready()) == 2, "both chunks are here")
     lines = [json.loads(line) for line in serving.stop().stderr.splitlines()]
     assert {"seal", "apply"} <= {line.get("command") for line in lines}, lines

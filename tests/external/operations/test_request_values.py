@@ -198,9 +198,9 @@ def test_the_catalog_lists_namespaces_only_of_a_parent_that_is_there(log: Served
 
 def test_a_variable_for_a_switch_is_obeyed_or_refused(log: ServedLog) -> None:
     hold = Hold(log.binary, log.place / "data")
-    (log.place / "settings.toml").write_text("json-log = true\n")
-    hold.environment["LOGHOLD_JSON_LOG"] = "false"
+    (log.place / "settings.toml").write_text("json-messages = true\n")
+    hold.environment["LOGHOLD_JSON_MESSAGES"] = "false"
     shown = json.loads(hold.run("config", "show", "--config", log.place / "settings.toml", "--json").stdout)
-    assert [one["value"] for one in shown if one["name"] == "json-log"] == ["false"]
-    hold.environment["LOGHOLD_JSON_LOG"] = "maybe"
+    assert [one["value"] for one in shown if one["name"] == "json-messages"] == ["false"]
+    hold.environment["LOGHOLD_JSON_MESSAGES"] = "maybe"
     assert "maybe" in hold.run("config", "show", code=2).stderr

@@ -187,7 +187,7 @@ def test_the_python_client_follows_over_a_restart_and_reads_a_trimmed_log(serve,
     serving, operator = serve()
     log.append(lines(1, 10))
     address = operator.address
-    hold = loghold.Hold(address, timeout=30)
+    hold = loghold.Client(address, timeout=30)
     came = []
 
     def follow():
@@ -208,20 +208,20 @@ def test_the_python_client_follows_over_a_restart_and_reads_a_trimmed_log(serve,
     serve(address)
     commit.join(30)
     assert log.consumers()["other"]["position"] == 10
-    log_end = loghold.Hold(address).append(b"end")
+    log_end = loghold.Client(address).append(b"end")
     thread.join(30)
     assert came == [*lines(1, 10), b"while nobody serves", b"end"] and log_end == 12
     assert log.consumers()["py"]["position"] == 12
     operator.ask("/v1/log/trim?before=9", method="POST")
     assert [int(record.id) for record in hold.read()] == [9, 10, 11, 12]
     with pytest.raises(OSError):
-        loghold.Hold("127.0.0.1:1").append(b"nobody is there")
+        loghold.Client("127.0.0.1:1").append(b"nobody is there")
 
 
 def test_the_python_client_misses_nothing_after_a_rollback(serve, log):
     _, operator = serve()
     log.append(lines(1, 10))
-    hold = loghold.Hold(operator.address)
+    hold = loghold.Client(operator.address)
     *_, last = hold.read()
     rolled_back(log)
     hold.commit("py", last.id)

@@ -44,7 +44,7 @@ def test_a_worker_shows_its_fleet(browser, binary, place):
     (place / "store").mkdir()
     hold = Hold(binary, place / "data", {"LOGHOLD_WORKER": "one", "LOGHOLD_RACK": MARKUP})
     serving = Serving(hold, None, "--http", "0", "--fleet", f"file://{place}/store")
-    until(lambda: hold.run("fleet", "plan", "--fleet", f"file://{place}/store", code=None).code == 0, "it has joined")
+    until(lambda: hold.run("fleet", "place", "--fleet", f"file://{place}/store", code=None).code == 0, "it has joined")
     page = opened(browser, serving)
     expect(page.locator("#fleet tbody")).to_contain_text(MARKUP, timeout=20_000)
     expect(page.locator("#fleet p")).to_have_text("Placement 1")

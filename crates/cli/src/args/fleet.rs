@@ -63,7 +63,7 @@ pub enum FleetCommand {
     #[command(after_help = RUN_HELP)]
     Run(RunArguments),
     /// Assign chunks to workers once
-    #[command(after_help = RUN_HELP, alias = "plan")]
+    #[command(after_help = RUN_HELP)]
     Place(PlanArguments),
     /// Show the workers, with their stored and missing chunks
     Status(Meeting),

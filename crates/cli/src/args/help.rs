@@ -142,7 +142,7 @@ fn has_effect(arg: &Arg, path: &str) -> bool {
         |commands: &[&str]| is_in(commands) || commands.iter().any(|command| is_below(command, path));
     match arg.get_id().as_str() {
         "data_dir" => is_in(&WITH_DATA_DIR),
-        "output" | "json" => !is_in(&WITHOUT_RESULTS),
+        "output" => !is_in(&WITHOUT_RESULTS),
         // `chunk import` may download its input, a third-party list of chunks, over HTTP.
         "allow_private" | "header_file" => is_in_or_above(&WITH_DOWNLOADS) || is_in(&["chunk import"]),
         "ca_file" => {
@@ -222,7 +222,7 @@ mod tests {
             ("seal", "allow_private", false),
             ("sql-init", "output", false),
             ("log read", "output", true),
-            ("with", "json", false),
+            ("with", "output", false),
         ] {
             assert_eq!(visible_options(path).iter().any(|arg| arg == id), is_shown, "{path}: {id}");
         }

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::builder::TypedValueParser;
 use clap::{ArgGroup, Args, Subcommand, ValueEnum, ValueHint};
-use rtrans::{Level, Parameters, Scheduling, TypeNo};
+use rtrans::{Level, Parameters, TypeNo};
 
 use crate::args::dir::dir_parser;
 #[cfg(feature = "nats")]
@@ -204,8 +204,6 @@ impl ParametersArguments {
 /// How safe a record is when its id is printed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
 pub enum Durability {
-    /// The same as `os`
-    Memory,
     /// The record survives a process crash, including kill -9
     Os,
     /// The record survives a power failure
@@ -216,18 +214,10 @@ pub enum Durability {
 impl From<Durability> for Level {
     fn from(durability: Durability) -> Level {
         match durability {
-            Durability::Memory => Level::Memory,
             Durability::Os => Level::Os,
             Durability::Disk => Level::Disk,
         }
     }
-}
-
-/// Returns a clap parser for the scheduling class of the appending threads.
-fn scheduling_parser() -> impl TypedValueParser<Value = Scheduling> {
-    let all = [Scheduling::Inherited, Scheduling::ShortSlice, Scheduling::Favoured, Scheduling::RealTime];
-    PossibleValuesParser::new(all.map(Scheduling::name))
-        .map(move |name| all.into_iter().find(|class| class.name() == name).unwrap_or_default())
 }
 
 #[derive(Debug, Args)]
@@ -260,9 +250,6 @@ pub struct AppendArguments {
     /// What to do at --size-max while a consumer has not read the oldest records
     #[arg(long, value_name = "ACTION", value_enum, default_value_t, requires = "size_max")]
     pub at_limit: LimitAction,
-    /// The CPU scheduling priority of appends; falls back to the next lower class if not permitted
-    #[arg(long, value_name = "CLASS", default_value = "short-slice", value_parser = scheduling_parser(), hide = true)]
-    pub scheduling: Scheduling,
     #[command(flatten)]
     pub parameters: ParametersArguments,
 }
@@ -438,9 +425,6 @@ pub struct ImportLogArguments {
     /// Create this log if it does not exist; accepts the parameters of `init`
     #[arg(long)]
     pub create: bool,
-    /// The CPU scheduling priority of appends; falls back to the next lower class if not permitted
-    #[arg(long, value_name = "CLASS", default_value = "short-slice", value_parser = scheduling_parser(), hide = true)]
-    pub scheduling: Scheduling,
     #[command(flatten)]
     pub parameters: ParametersArguments,
 }

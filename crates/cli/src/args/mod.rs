@@ -76,9 +76,6 @@ pub struct GlobalArguments {
         hide_possible_values = true
     )]
     pub output: Output,
-    /// The same as -o json
-    #[arg(long, global = true, conflicts_with = "output", hide = true)]
-    pub json: bool,
     #[arg(help = "When to use color; auto means on a terminal, unless NO_COLOR is set")]
     #[arg(long, global = true, value_name = "WHEN", value_enum, default_value_t)]
     pub color: ColorChoice,

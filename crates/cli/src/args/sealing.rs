@@ -261,9 +261,6 @@ pub struct CompactArguments {
     /// The maximum size of a compacted chunk, up to 2 GiB
     #[arg(long, value_name = "BYTES", default_value_t = 256 << 20, value_parser = clap::value_parser!(u64).range(1..=2 << 30))]
     pub bytes_max: u64,
-    /// The minimum number of chunks to compact into one
-    #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u32).range(2..=100_000), hide = true)]
-    pub chunks_min: u32,
 }
 
 /// Parses a store URL or a directory path. Text that starts with neither `/` nor `.` counts as a path only if that

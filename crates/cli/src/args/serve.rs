@@ -248,9 +248,6 @@ pub struct ServeArguments {
     #[arg(help_heading = ADVANCED_HEADING)]
     #[arg(long, env = "LOGHOLD_JSON_MESSAGES")]
     pub json_messages: bool,
-    /// The released name of --json-messages
-    #[arg(long, env = "LOGHOLD_JSON_LOG", hide = true)]
-    pub json_log: bool,
     /// Enable TLS with the certificate chain in this PEM file
     #[arg(help_heading = ACCESS_HEADING)]
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, requires = "tls_key", env = "LOGHOLD_TLS_CERT")]

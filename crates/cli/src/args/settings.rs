@@ -75,7 +75,6 @@ impl Settings {
             data_dirs,
             options,
             format: match arguments.output {
-                _ if arguments.json => OutputFormat::Json,
                 Output::Json => OutputFormat::Json,
                 Output::Jsonl => OutputFormat::Jsonl,
                 Output::Raw => OutputFormat::Raw,
@@ -236,7 +235,7 @@ mod tests {
             limit_rate: Some(4_096),
             keep_free: Some(7),
             connections: Some(3),
-            json: true,
+            output: Output::Json,
             ..GlobalArguments::default()
         };
         let settings = resolved(&arguments, "/one");

@@ -271,6 +271,7 @@ mod tests {
             ("query --format yaml", "'-o FORMAT'"),
             ("query --outptu csv", "'--output'"),
             ("streams --format json", "'-o json'"),
+            ("chunk ls --json", "'-o json'"),
             ("sql --format csv", "'-o FORMAT'"),
         ] {
             let message = message(&line.split(' ').collect::<Vec<_>>());

@@ -55,7 +55,6 @@ pub(super) struct ConfigFile {
     pub(super) http: Option<RawSetting>,
     pub(super) http_token: Option<RawSetting>,
     pub(super) json_messages: bool,
-    pub(super) json_log: bool,
     pub(super) tls_cert: Option<RawSetting>,
     pub(super) tls_key: Option<RawSetting>,
     pub(super) plan: Option<RawSetting>,

@@ -170,8 +170,8 @@ fn merge_file(
     overlay.set("http", &mut serve.http, file.http, parse_address)?;
     overlay.set("http-token", &mut serve.http_token, file.http_token, parse_path)?;
 
-    if !overlay.0("json-log") && !overlay.0("json-messages") {
-        serve.json_messages = file.json_messages || file.json_log;
+    if !overlay.0("json-messages") {
+        serve.json_messages = file.json_messages;
     }
 
     overlay.set("tls-cert", &mut serve.tls_cert, file.tls_cert, parse_path)?;

@@ -192,7 +192,6 @@ impl Prompt {
     fn set_output(&mut self, output: Output) {
         let mut global = self.settings.global.clone();
         global.output = output;
-        global.json = false;
         self.settings = Settings::resolve(&global, |name| std::env::var_os(name));
         if let Some(format) = output.to_possible_value() {
             self.client.notes.note(&format!("the format is now {}", format.get_name()));

@@ -56,7 +56,6 @@ fn a_wrong_command_line_ends_with_2_and_says_what_is_wrong() {
         (&["chunk", "files", "trial", "--blocks", "7"], "FIRST..END"),
         (&["chunk", "ls", "--state", "reddy"], "'ready'"),
         (&["chunk", "ls", "-o", "yaml"], "table, json, jsonl"),
-        (&["chunk", "ls", "--json", "-o", "table"], "cannot be used with"),
         (&["chunk", "ls", "--limit-rate", "fast"], "is not a unit of size"),
         (&["chunk", "ls", "--connections", "0"], "1..=1024"),
         (&["chunk", "ls", "--mirror", "here"], "PREFIX=OTHER"),

@@ -42,8 +42,9 @@ pub(crate) fn run(context: &LogContext, arguments: AppendArguments) -> CommandRe
         return append_remote::run(context, &served, arguments);
     }
 
-    let scheduling = context.apply_scheduling(arguments.scheduling);
-    let log = context.writer(&Options { level: arguments.durability.into(), scheduling, ..options })?;
+    let scheduling = options.scheduling;
+    scheduling.apply_here();
+    let log = context.writer(&Options { level: arguments.durability.into(), ..options })?;
     let _retention = start_retention(&log, arguments.keep.clone(), context.notes.clone())?;
     let size_limit = SizeLimit::set(&log, &arguments, &context.notes)?;
 

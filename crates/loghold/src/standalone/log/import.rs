@@ -49,8 +49,8 @@ pub(crate) fn run(context: &LogContext, arguments: &ImportLogArguments) -> Comma
     }
 
     let options = open_options(arguments.create, &arguments.parameters)?;
-    let scheduling = context.apply_scheduling(arguments.scheduling);
-    let log = context.writer(&Options { scheduling, ..options })?;
+    options.scheduling.apply_here();
+    let log = context.writer(&options)?;
     let meter = ProgressMeter::new(&context.notes, "imported");
     let disk = context.disk()?;
 

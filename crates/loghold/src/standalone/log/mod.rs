@@ -66,21 +66,6 @@ impl LogContext {
         Disk::open(dir).map_err(|error| CommandError::from(Error::from(error)))
     }
 
-    /// Applies a scheduling priority to the calling thread, and warns if the OS grants only a lower one. Returns the
-    /// requested priority, for the log's own threads.
-    fn apply_scheduling(&self, requested: Scheduling) -> Scheduling {
-        let granted = requested.apply_here();
-        // Older kernels do not support the default of `--scheduling`, so only warn if a higher priority was requested.
-        if granted < requested && requested > Options::default().scheduling {
-            self.notes.note(&format!(
-                "--scheduling {} is not permitted: {}",
-                requested.name(),
-                granted.name()
-            ));
-        }
-        requested
-    }
-
     /// Returns a client for the server that has this log open, if there is one.
     fn find_server(&self) -> CommandResult<Option<LogClient>> {
         LogClient::find(self.dir()?)

@@ -288,8 +288,7 @@ fn compact(arguments: &CompactArguments, settings: &Settings) -> CommandResult<E
     ensure_not_data_dir(&plan.store)?;
     let notes = Notes::new(settings);
     let store = open_store_to_read(&plan.store, settings)?;
-    let chunks_min = usize::try_from(arguments.chunks_min).unwrap_or(usize::MAX);
-    let limits = Compaction { bytes_max: arguments.bytes_max, chunks_min };
+    let limits = Compaction { bytes_max: arguments.bytes_max, chunks_min: 2 };
     let mut reports = Vec::new();
     let result = compact_each(&plan, &store, limits, &mut |compacted| match compacted {
         Compacted::Merged(chunk) => reports.push(SealedChunkReport::new(&chunk)),
