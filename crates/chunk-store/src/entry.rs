@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use serde::Deserialize;
+
 use crate::checksum;
 use crate::decode_error::{DecodeError, VersionProbe};
 use crate::error::Error;
@@ -17,10 +19,6 @@ const MARKER_VERSION: u32 = 3;
 /// The version of a marker that reverts chunks.
 const REVERT_MARKER_VERSION: u32 = 4;
 const MARKER_PATH_PREFIX: &str = "epochs/";
-
-/// The summary is stored just before the version, which is the last key.
-const SUMMARY_KEY: &str = ",\"summary\":";
-const VERSION_KEY: &str = ",\"version\":";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Entry {
@@ -42,6 +40,14 @@ pub(crate) struct EpochMarker {
     pub(crate) sequence: u64,
 }
 
+/// The keys of an entry. Unknown ones are found by the check for the canonical form.
+#[derive(Deserialize)]
+struct StoredEntry {
+    #[serde(flatten)]
+    manifest: Manifest,
+    summary: Option<Summary>,
+}
+
 impl Entry {
     /// Parses an entry, and checks that it is consistent.
     pub(crate) fn decode(name: &str, stored: &[u8]) -> Result<Entry, Error> {
@@ -51,7 +57,7 @@ impl Entry {
     /// Like [`Entry::decode`], with a typed cause.
     pub(crate) fn try_decode(stored: &[u8]) -> Result<Entry, DecodeError> {
         let bytes = &*checksum::try_strip(stored)?;
-        let (manifest, summary) = match parse(bytes) {
+        let StoredEntry { manifest, summary } = match serde_json::from_slice(bytes) {
             Ok(parsed) => parsed,
             Err(error) => {
                 // A later version may have other keys, so only the version can tell whether this is corruption.
@@ -101,10 +107,11 @@ impl Entry {
             Entry::Marker(marker) => marker.as_manifest().encode(),
             Entry::Chunk(manifest, None) => manifest.encode(),
             Entry::Chunk(manifest, Some(summary)) => {
+                // The keys are sorted, so the summary comes just before the last one.
                 let mut bytes = manifest.encode();
-                let version_suffix = format!("{VERSION_KEY}{}}}\n", manifest.version);
+                let version_suffix = format!(",\"version\":{}}}\n", manifest.version);
                 bytes.truncate(bytes.len() - version_suffix.len());
-                bytes.extend(SUMMARY_KEY.as_bytes());
+                bytes.extend(b",\"summary\":");
                 serde_json::to_writer(&mut bytes, summary).expect("numbers, texts and lists become JSON");
                 bytes.extend(version_suffix.as_bytes());
                 bytes
@@ -159,27 +166,6 @@ impl EpochMarker {
 
 fn is_marker_version(version: u32) -> bool {
     version == MARKER_VERSION || version == REVERT_MARKER_VERSION
-}
-
-fn parse(bytes: &[u8]) -> serde_json::Result<(Manifest, Option<Summary>)> {
-    match split_summary(bytes) {
-        Some((manifest_json, summary)) => {
-            Ok((serde_json::from_str(&manifest_json)?, Some(serde_json::from_str(summary)?)))
-        }
-        None => Ok((serde_json::from_slice(bytes)?, None)),
-    }
-}
-
-/// Returns a manifest's JSON without its summary, and the summary's JSON. Returns `None` if it has no summary.
-/// `Manifest` cannot get a field for the summary, because that would break its released API.
-fn split_summary(bytes: &[u8]) -> Option<(String, &str)> {
-    let (before_version, version) = str::from_utf8(bytes).ok()?.rsplit_once(VERSION_KEY)?;
-    // A summary ends with a brace. Without a summary, the sequence number comes before the version.
-    if !before_version.ends_with('}') {
-        return None;
-    }
-    let (start, summary) = before_version.rsplit_once(SUMMARY_KEY)?;
-    Some((format!("{start}{VERSION_KEY}{version}"), summary))
 }
 
 #[cfg(test)]

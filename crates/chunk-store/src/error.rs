@@ -18,6 +18,15 @@ pub enum Error {
         /// What is wrong with it.
         what: String,
     },
+    /// The first chunk of a dataset, which fixes the column types for good, was not sealed, because its records do not
+    /// suit the plan.
+    #[error("the plan's first chunk: {what}")]
+    FirstChunk {
+        /// What would happen to the records.
+        what: String,
+        /// Whether the plan reads JSON from a record that is not JSON.
+        has_invalid_json: bool,
+    },
     /// The store failed.
     #[error("{what}")]
     Store {

@@ -10,7 +10,7 @@
 //! | [`Proposal`] | a starter plan |
 //! | [`Shape`], [`Pin`] | a table's inferred schema; a type override for a column |
 //! | [`Envelope`] | a record's value with its key, headers and timestamp |
-//! | [`Sealer`], [`AsyncSealer`] | the sealing loop, one [`Step`] at a time |
+//! | [`Sealer`] | the sealing loop, one [`Step`] at a time |
 //! | [`why`] | sealing progress, and what blocks the next chunk |
 //! | [`Misfits`], [`Untaken`] | records that match no table; values that match no column |
 //! | [`Reading`] | sealed and then unsealed records, as [`Line`]s |
@@ -103,7 +103,7 @@ pub use inference::{
     Declared, DropEffect, Drops, DryRun, Kind, PastDrop, Pin, RecordCells, Shape, ShapedColumn, WholeRecord,
 };
 pub use maintain::audit::{Audit, Depth, audit};
-pub use maintain::compact::{Compacted, Compaction, compact, compact_each};
+pub use maintain::compact::{Compacted, compact};
 pub use maintain::copy::copy_table;
 pub use maintain::keeper::{Erased, Keeper, Kept};
 pub use maintain::limits::last_bounds;
@@ -123,15 +123,14 @@ pub use read::live_tables::{LiveTables, Outlook};
 pub use read::newest::NewestRows;
 pub use read::objects::Objects;
 pub use read::reading::{Covered, Line, Reading};
-pub use rows::trial::{FIRST_CHUNK, MisfitKind, Misfits, NOT_JSON, Trial};
+pub use rows::trial::{MisfitKind, Misfits, Trial};
 pub use rows::unmapped_values::{Untaken, UntakenCount};
-pub use seal::async_sealer::AsyncSealer;
 pub use seal::continuation::{Continuation, Continued, continue_store};
 pub use seal::pinning::{PinGuard, abandon_pin};
 pub use seal::sealer::{Sealer, Source, Step};
-pub use seal::why::{SealState, Why, trial, trial_with_untaken, unplaced, why};
+pub use seal::why::{SealState, Why, trial, unplaced, why};
 pub use sharing::SharedChain;
-pub use values::column::{Column, ColumnKind, Decimal};
+pub use values::column::Column;
 pub use values::envelope::{Envelope, Stamp};
 pub use values::json_path::JsonPath;
-pub use values::time_text::{time_of_text, time_text};
+pub use values::time_text::time_text;

@@ -14,7 +14,7 @@ use chunk_store::Error;
 
 use crate::inference::{PastDrop, Pin, Shape};
 use crate::plan::upkeep::Upkeep;
-use crate::values::column::{Column, ColumnKind};
+use crate::values::column::Column;
 use crate::values::json::Json;
 use crate::values::json_path::JsonPath;
 
@@ -29,8 +29,7 @@ pub(crate) const TRANSID: &str = "transid";
 pub(crate) const RESERVED: [&str; 6] =
     [BLOCK_NUMBER, TRANSID, "dataset_id", "first_block", "last_block", "chunk"];
 
-/// What to seal, where chunks end, and where to store them. Create it with [`Plan::parse`]: later versions
-/// may add fields.
+/// What to seal, where chunks end, and where to store them.
 ///
 /// ```
 /// let plan = sealer::Plan::parse(r#"
@@ -74,6 +73,8 @@ pub struct Plan {
     pub consumer: String,
     /// The tables.
     pub tables: Vec<Table>,
+    /// The maintenance settings in `[upkeep]`, for a [`Keeper`](crate::Keeper).
+    pub upkeep: Option<Upkeep>,
 }
 
 /// How records get their block numbers.
@@ -153,34 +154,16 @@ pub struct Table {
 pub enum Columns {
     /// The unchanged record: `block_number`, `transid`, `type`, `appended_at`, `bytes`.
     Raw,
-    /// `block_number`, `transid`, and values from the JSON payload. A table with an inferred schema has the single
-    /// column `*` here: see [`Columns::auto`].
+    /// `block_number`, `transid`, and values from the JSON payload.
     Typed(Vec<Column>),
-}
-
-impl Columns {
-    /// Returns the columns of a table with an inferred schema: `columns = "auto"`. It must be the only table of its
-    /// plan, and accept every record as a block of its own.
-    pub fn auto(pins: &[Pin]) -> Columns {
-        Columns::auto_after(pins, &[])
-    }
-
-    /// Like [`Columns::auto`], for a table with *past drops*: columns that were dropped for earlier records, and accept
-    /// values again. The plan carries them, so that they apply even if the chunks that recorded them are lost.
-    #[expect(clippy::missing_panics_doc, reason = "the path is not empty")]
-    pub fn auto_after(pins: &[Pin], past_drops: &[PastDrop]) -> Columns {
-        let past_drops = past_drops.iter().map(PastDrop::to_json).collect();
-        let all_columns =
-            Column::new("*", ColumnKind::Json, JsonPath::new("*").expect("the path is not empty"));
-        let pins = Some(pins.iter().map(|pin| (pin.path(), pin.stored_type_text())).collect());
-        Columns::Typed(vec![Column { pins, past_drops, ..all_columns }])
-    }
-
-    /// Returns the path and the type of each pin, or `None` unless the schema is inferred.
-    fn pin_texts(&self) -> Option<&[(String, String)]> {
-        let Columns::Typed(columns) = self else { return None };
-        columns.first()?.pins.as_deref()
-    }
+    /// An inferred schema. The table must be the only one of its plan, and accept every record as a block of its own.
+    Auto {
+        /// The type overrides.
+        pins: Vec<Pin>,
+        /// The columns that were dropped for earlier records, and accept values again. The plan carries them, so that
+        /// they apply even if the chunks that recorded them are lost.
+        past_drops: Vec<PastDrop>,
+    },
 }
 
 impl Table {
@@ -214,11 +197,6 @@ impl Plan {
     /// # Errors
     /// [`Error::Plan`], which names the key.
     pub fn parse(text: &str) -> Result<Plan, Error> {
-        parse::parse(text).map(|(plan, _)| plan)
-    }
-
-    /// Like [`Plan::parse`], and also returns the maintenance settings in `[upkeep]`, for a [`Keeper`](crate::Keeper).
-    pub fn parse_with_upkeep(text: &str) -> Result<(Plan, Option<Upkeep>), Error> {
         parse::parse(text)
     }
 
@@ -231,28 +209,30 @@ impl Plan {
 
     /// Returns the table with an inferred schema, if the plan has one.
     pub fn auto_table(&self) -> Option<&Table> {
-        self.tables.iter().find(|table| table.columns.pin_texts().is_some())
+        self.tables.iter().find(|table| matches!(table.columns, Columns::Auto { .. }))
     }
 
     /// Returns the plan's pins (type overrides) for the table with an inferred schema.
-    pub fn pins(&self) -> Vec<Pin> {
-        let pin_texts = self.tables.iter().filter_map(|table| table.columns.pin_texts()).flatten();
-        pin_texts.filter_map(|(path, kind)| Pin::parse_stored(path, kind).ok()).collect()
+    pub fn pins(&self) -> &[Pin] {
+        if let Some(Table { columns: Columns::Auto { pins, .. }, .. }) = self.auto_table() {
+            pins
+        } else {
+            &[]
+        }
     }
 
-    /// Returns the past drops that were passed to [`Columns::auto_after`].
-    pub(crate) fn past_drops(&self) -> Vec<PastDrop> {
-        let Some(Table { columns: Columns::Typed(columns), .. }) = self.auto_table() else {
-            return Vec::new();
-        };
-        let drop_texts = columns.iter().flat_map(|column| &column.past_drops);
-        drop_texts.map(|json| serde_json::from_str(json).expect("it was written from a past drop")).collect()
+    /// Returns the past drops of that table.
+    pub(crate) fn past_drops(&self) -> &[PastDrop] {
+        match self.auto_table() {
+            Some(Table { columns: Columns::Auto { past_drops, .. }, .. }) => past_drops,
+            _ => &[],
+        }
     }
 
     /// Returns the inferred schema before the first record, which has only the plan's pins and past drops.
     pub(crate) fn first_shape(&self) -> Shape {
-        let mut shape = Shape::new(&self.pins());
-        shape.add_past_drops(&self.past_drops(), 0);
+        let mut shape = Shape::new(self.pins());
+        shape.add_past_drops(self.past_drops(), 0);
         shape
     }
 
@@ -281,7 +261,7 @@ impl Plan {
 
     /// Whether the payloads of this type are parsed as JSON for the plan's own columns and filters.
     pub(crate) fn reads_json(&self, type_no: u32) -> bool {
-        let is_typed = |table: &Table| table.columns != Columns::Raw && table.columns.pin_texts().is_none();
+        let is_typed = |table: &Table| matches!(table.columns, Columns::Typed(_));
         self.has_block_fields(type_no)
             || self
                 .tables

@@ -29,7 +29,7 @@ mod tests {
 
     use host::sim::SimDisk;
     use host::{Clock, TimeSource};
-    use sealer::{Error, Plan, Scratch, Store, Upkeep};
+    use sealer::{Error, Plan, Scratch, Store};
 
     use crate::{
         ConditionKind, LogLocation, LogRetention, Output, OutputEvent, OutputSettings, PlanSource,
@@ -42,12 +42,8 @@ mod tests {
     impl PlanSource for Crashing {
         fn plan(&self) -> Result<Plan, Error> {
             Plan::parse(
-                "dataset = 'a'\nstore = 'file:///nowhere'\n[[table]]\nfile = 'a.parquet'\ncolumns = 'auto'",
+                "dataset = 'a'\nstore = 'file:///nowhere'\n[[table]]\nfile = 'a.parquet'\ncolumns = 'auto'\n[upkeep]",
             )
-        }
-
-        fn maintenance(&self) -> Result<Option<Upkeep>, Error> {
-            Ok(Some(Upkeep::default()))
         }
 
         fn store(&self, _: &Plan) -> Result<Store, Error> {

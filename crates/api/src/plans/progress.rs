@@ -53,9 +53,9 @@ pub fn seal_progress(plan: &Plan, log: &Reader, store: &Store) -> CommandResult<
             .push(format!("{records} records cannot be assigned to a block, the first is {first}: {reason}"));
     }
 
-    let (trial, untaken) = match diagnosis.state {
-        SealState::Halted(_) => (None, None),
-        _ => sealer::trial_with_untaken(plan, log, store, &diagnosis)?.unzip(),
+    let trial = match diagnosis.state {
+        SealState::Halted(_) => None,
+        _ => sealer::trial(plan, log, store, &diagnosis)?,
     };
     let tried_records = trial.as_ref().map_or(0, |trial| trial.records);
     let misfits = trial.as_ref().and_then(|trial| trial.misfits.as_ref());
@@ -67,7 +67,7 @@ pub fn seal_progress(plan: &Plan, log: &Reader, store: &Store) -> CommandResult<
     } else if let Some(doubt) = trial.as_ref().and_then(Trial::doubt) {
         reasons.push(doubt);
     }
-    if let Some(untaken) = untaken
+    if let Some(Trial { untaken, .. }) = trial
         && !untaken.is_empty()
     {
         reasons.push(untaken.to_string());

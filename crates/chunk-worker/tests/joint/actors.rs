@@ -8,7 +8,7 @@ use chunk_store::object_store::path::Path;
 use chunk_store::object_store::{self, ObjectStore, ObjectStoreExt};
 use futures_util::TryStreamExt;
 use host::sim::Random;
-use sealer::{Compacted, Compaction, Line, LiveStore, Objects, Reading, Step, compact_each};
+use sealer::{Compacted, Line, LiveStore, Objects, Reading, Step, compact};
 use streams::{Output, SealingMode};
 
 use crate::bucket::{FILE, number_in, rows};
@@ -46,8 +46,8 @@ pub(crate) fn compactor(world: &World, gate: &Gate, number: usize) {
         if world.state().is_calm {
             continue;
         }
-        let compaction = Compaction { bytes_max: 4000 + dice.below(8000), chunks_min: 2 };
-        let compacted = compact_each(&world.plans[0], &store, compaction, &mut |compacted| {
+        let bytes_max = 4000 + dice.below(8000);
+        let compacted = compact(&world.plans[0], &store, bytes_max, &mut |compacted| {
             world.count("overtaken compactions", matches!(compacted, Compacted::Overtaken(_)).into());
         });
         if let Err(error) = compacted {

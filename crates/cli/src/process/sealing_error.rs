@@ -1,7 +1,7 @@
 //! Maps each error of the sealer to an exit code and a hint.
 
 use crate::process::exit::{CommandError, Exit};
-use sealer::{Error, FIRST_CHUNK, Halt, NOT_JSON};
+use sealer::{Error, Halt};
 
 /// Formats a sealer error. For an invalid store, the message says "the store" instead of naming the plan file's
 /// setting, because some commands have a store but no plan.
@@ -13,8 +13,8 @@ pub(crate) fn sealing_error_message(error: &Error) -> String {
 }
 
 /// Returns the hint for a first chunk that was not sealed because its records do not match the plan.
-pub(crate) fn first_chunk_hint(doubt: &str) -> &'static str {
-    if doubt.contains(NOT_JSON) {
+fn first_chunk_hint(has_invalid_json: bool) -> &'static str {
+    if has_invalid_json {
         "nothing was sealed. Columns are extracted from JSON records: for CSV, append the output of: \
          duckdb -c \"COPY (FROM 'x.csv') TO '/dev/stdout' (FORMAT json)\". A table with columns = \"raw\" \
          accepts any record"
@@ -27,7 +27,9 @@ pub(crate) fn first_chunk_hint(doubt: &str) -> &'static str {
 impl From<Error> for CommandError {
     fn from(error: Error) -> CommandError {
         let (exit, hint) = match &error {
-            Error::Plan { key, what } if key == FIRST_CHUNK => (Exit::Usage, Some(first_chunk_hint(what))),
+            Error::FirstChunk { has_invalid_json, .. } => {
+                (Exit::Usage, Some(first_chunk_hint(*has_invalid_json)))
+            }
             Error::Plan { .. } => (Exit::Usage, None),
             Error::Store { .. } => (Exit::SourceFails, None),
             Error::StoreRefused { .. } => {

@@ -49,10 +49,6 @@ impl Shape {
 }
 
 impl PastDrop {
-    pub(crate) fn to_json(&self) -> String {
-        serde_json::to_string(self).expect("numbers and texts become JSON")
-    }
-
     /// Returns the path of the column.
     pub fn path(&self) -> String {
         self.pins.first().map_or_default(Pin::path)

@@ -80,22 +80,6 @@ impl Pin {
     pub(super) fn position(&self) -> Option<u32> {
         self.guess.as_ref()?.position
     }
-
-    /// Serializes the type together with the attributes of a guess, for [`Pin::parse_stored`].
-    pub(crate) fn stored_type_text(&self) -> String {
-        match &self.guess {
-            Some(guess) => serde_json::to_string(&(guess, &self.choice)).expect("a guess becomes JSON"),
-            None => self.type_text(),
-        }
-    }
-
-    /// Reads what [`Pin::path`] and [`Pin::stored_type_text`] have written.
-    pub(crate) fn parse_stored(path: &str, text: &str) -> Result<Pin, String> {
-        match serde_json::from_str::<(Guess, String)>(text) {
-            Ok((guess, kind)) => Ok(Pin { guess: Some(guess), ..Pin::parse(path, &kind)? }),
-            Err(_) => Pin::parse(path, text),
-        }
-    }
 }
 
 impl Kind {

@@ -16,15 +16,6 @@ use crate::maintain::rewrite::{Exclude, RewriteOutcome, Run, are_mergeable};
 use crate::plan::Plan;
 use crate::seal::resume_point::ensure_same_dataset;
 
-/// The limits of a compaction.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Compaction {
-    /// The largest total size of the chunks that are merged into one, in bytes.
-    pub bytes_max: u64,
-    /// The smallest number of chunks that are merged into one, 2 or more.
-    pub chunks_min: usize,
-}
-
 /// The outcome of merging one run of consecutive small chunks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -35,7 +26,7 @@ pub enum Compacted {
     Overtaken(RangeInclusive<u64>),
 }
 
-/// Merges consecutive small chunks, and returns the manifests of the new chunks.
+/// Merges consecutive chunks into chunks of at most `bytes_max`, and reports each run as soon as it is merged or skipped.
 ///
 /// Sealers and other compactions may run at the same time. Writing the new manifest replaces the chunks atomically. If
 /// a [`Keeper`](crate::Keeper) applies retention, the new chunks stay within its limits for size and time span.
@@ -43,24 +34,10 @@ pub enum Compacted {
 /// # Errors
 /// [`Error::Damaged`] when a part of the store is missing or damaged; [`Error::Store`], also after too many conflicts
 /// with other writers, or while a [`RepairMarker`] is set and the chunks have a gap.
-pub fn compact(plan: &Plan, store: &Store, compaction: Compaction) -> Result<Vec<Manifest>, Error> {
-    let mut new_chunks = Vec::new();
-    compact_each(plan, store, compaction, &mut |compacted| {
-        if let Compacted::Merged(manifest) = compacted {
-            new_chunks.push(*manifest);
-        }
-    })?;
-    Ok(new_chunks)
-}
-
-/// Like [`compact`], and reports each run of chunks as soon as it is merged or skipped.
-///
-/// # Errors
-/// Those of [`compact`].
-pub fn compact_each(
+pub fn compact(
     plan: &Plan,
     store: &Store,
-    compaction: Compaction,
+    bytes_max: u64,
     report: &mut dyn FnMut(Compacted),
 ) -> Result<(), Error> {
     let mut chain = ManifestChain::of(store);
@@ -68,7 +45,7 @@ pub fn compact_each(
     ensure_same_dataset(plan, &chain)?;
     Origin::of(&mut chain)?.ensure_complete()?;
 
-    for Group { blocks, sequences } in groups(&chain, compaction)? {
+    for Group { blocks, sequences } in groups(&chain, bytes_max)? {
         // A chunk may be missing here: when a new epoch begins, the chain forgets the replaced and expired chunks.
         let Some(chunks) = sequences.into_iter().map(|sequence| chain.numbered(sequence).cloned()).collect()
         else {
@@ -77,7 +54,7 @@ pub fn compact_each(
         };
         for run in Run::split(&chain, chunks)? {
             let Some((first, last)) = run.chunks.first().zip(run.chunks.last()) else { continue };
-            if run.chunks.len() >= compaction.chunks_min.max(2) {
+            if run.chunks.len() > 1 {
                 RepairMarker::of(store).ensure_mergeable(&run.chunks)?;
                 let summary = AppendTimes::default().merged_summary(&chain, &run.chunks)?;
                 let outcome =
@@ -99,10 +76,10 @@ struct Group {
 }
 
 /// Groups consecutive chunks that are mergeable, and together within the limits.
-fn groups(chain: &ManifestChain, compaction: Compaction) -> Result<Vec<Group>, Error> {
+fn groups(chain: &ManifestChain, bytes_max: u64) -> Result<Vec<Group>, Error> {
     // A store without epochs has no limits file, and its credentials may not allow reading that path.
     let limits = if chain.epoch() > 0 { Limits::read(chain.store())? } else { Limits::NONE };
-    let Limits { bytes_max, span_ms_max } = limits.at_most(compaction.bytes_max);
+    let Limits { bytes_max, span_ms_max } = limits.at_most(bytes_max);
 
     let mut runs = Vec::<Vec<&Manifest>>::new();
     let mut append_times = AppendTimes::default();
@@ -131,5 +108,5 @@ fn groups(chain: &ManifestChain, compaction: Compaction) -> Result<Vec<Group>, E
         let blocks = run.first()?.first_block..=run.last()?.last_block;
         Some(Group { blocks, sequences: run.iter().map(|chunk| chunk.sequence).collect() })
     };
-    Ok(runs.iter().filter(|run| run.len() >= compaction.chunks_min.max(2)).filter_map(to_group).collect())
+    Ok(runs.iter().filter(|run| run.len() > 1).filter_map(to_group).collect())
 }

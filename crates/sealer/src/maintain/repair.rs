@@ -180,8 +180,8 @@ impl<'a> Mender<'a> {
             // The lost chunks may have been the only ones that recorded a column's type, or the start or the end of a drop.
             let shape = Arc::make_mut(&mut stored_shape.shape);
             let pins = self.plan.pins();
-            shape.follow_drops(&pins, &self.plan.past_drops(), first.first_transid - 1);
-            shape.follow_types(&pins, first.first_transid - 1);
+            shape.follow_drops(pins, self.plan.past_drops(), first.first_transid - 1);
+            shape.follow_types(pins, first.first_transid - 1);
         }
 
         let job = Job::Repair(first.first_transid);

@@ -25,18 +25,16 @@ const CHUNK_BYTES_MAX: u64 = 2 << 30;
 /// A manifest lists at most 64 files, and the chunk needs some besides its tables.
 const TABLES_MAX: usize = 62;
 
-/// Returns the plan, and its maintenance settings if it has an `[upkeep]` section.
-pub(super) fn parse(text: &str) -> Result<(Plan, Option<Upkeep>), Error> {
-    let mut written: WrittenPlan = toml::from_str(text).map_err(|error| syntax_error(text, &error))?;
-    let upkeep = written.upkeep.take().map(WrittenUpkeep::validate).transpose()?;
+pub(super) fn parse(text: &str) -> Result<Plan, Error> {
+    let written: WrittenPlan = toml::from_str(text).map_err(|error| syntax_error(text, &error))?;
     let plan = written.validate()?;
-    if upkeep.is_some() && plan.layout == Layout::Sqd {
+    if plan.upkeep.is_some() && plan.layout == Layout::Sqd {
         return Err(Error::plan(
             "upkeep",
             "readers of the sqd layout rely on listings, so its chunks cannot be compacted or deleted",
         ));
     }
-    Ok((plan, upkeep))
+    Ok(plan)
 }
 
 #[derive(serde::Deserialize)]
@@ -211,6 +209,7 @@ impl WrittenPlan {
             retain,
             consumer,
             tables: parse_tables(self.table, layout, zone)?,
+            upkeep: self.upkeep.map(WrittenUpkeep::validate).transpose()?,
         };
         plan.ensure_auto_is_valid()?;
         Ok(plan)
@@ -337,7 +336,9 @@ fn parse_tables(
         }
 
         let columns = match (table.is_auto(), table.pins) {
-            (true, written) => Columns::auto(&parse_pins("", written.unwrap_or_default())?),
+            (true, written) => {
+                Columns::Auto { pins: parse_pins("", written.unwrap_or_default())?, past_drops: Vec::new() }
+            }
             (false, None) => parse_columns(table.columns, &table.file, zone)?,
             (false, Some(_)) => {
                 return Err(Error::plan("table.pins", "only a table with columns = \"auto\" can have pins"));
@@ -437,7 +438,7 @@ fn parse_columns(
             return Err(Error::plan(key_of("required"), "contradicts `optional`: remove one of them"));
         }
         let required = column.required.or(column.optional.map(|optional| !optional));
-        columns.push(Column { encoding, zone, ..Column::of_type(column.name, column_type, from, required) });
+        columns.push(Column { name: column.name, kind: column_type, from, required, encoding, zone });
     }
     Ok(Columns::Typed(columns))
 }
@@ -517,7 +518,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::Decimal;
+    use crate::values::column::Decimal;
     use crate::values::json::Json;
 
     const GOOD: &str = r#"
@@ -553,9 +554,9 @@ columns = "raw"
         assert_eq!(plan.late, Late::Reject);
         assert_eq!(plan.raw_table().unwrap().file, "records.parquet");
         let Columns::Typed(columns) = &plan.tables[0].columns else { panic!("typed") };
-        assert_eq!((columns[1].from.as_str(), columns[1].is_optional), ("timestamp", true));
-        assert_eq!((columns[0].is_optional, columns[2].is_optional), (false, true));
-        assert_eq!(columns[2].decimal(), Some(Decimal { precision: 38, scale: 0 }));
+        assert_eq!((columns[1].from.as_str(), columns[1].required), ("timestamp", Some(false)));
+        assert_eq!((columns[0].required, columns[2].required), (Some(true), None));
+        assert_eq!(columns[2].kind, Type::Decimal(Decimal { precision: 38, scale: 0 }));
         assert!(plan.needs_writer());
         for (text, is_taken) in [
             (r#"{"kind":"block","meta":{"status":"1"}}"#, true),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quantity::{parse_age, parse_bytes, show_bytes, show_duration};
 
-/// The maintenance settings of a store, from `[upkeep]` in a plan: see [`Plan::parse_with_upkeep`](crate::Plan).
+/// The maintenance settings of a store, from `[upkeep]` in a [plan](crate::Plan::upkeep).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 #[doc(alias("maintenance"))]

@@ -12,7 +12,6 @@ use rtrans::{TransId, TypeNo};
 
 use crate::inference::Shape;
 use crate::plan::{Late, Numbering, Parent, Plan, Table};
-use crate::rows::trial::NOT_JSON;
 use crate::values::envelope::Envelope;
 use crate::values::json::Json;
 use crate::values::json_path::{JsonPath, Keys};
@@ -105,7 +104,7 @@ fn parse<'a>(bytes: &'a [u8], keys: &'a Keys) -> Document<'a> {
             bytes.len()
         ));
     }
-    Json::parse_keys(bytes, keys).map_err(|error| format!("{NOT_JSON}: {error}"))
+    Json::parse_keys(bytes, keys).map_err(|error| format!("no JSON: {error}"))
 }
 
 impl RecordCursor {

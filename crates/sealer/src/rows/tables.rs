@@ -55,6 +55,8 @@ pub(crate) struct TableBatch {
 const BATCH_ROWS: usize = 8 << 10;
 const BATCH_BYTES: usize = 8 << 20;
 
+const NOT_AUTO: &str = "schema inference builds the rows of a plan with an inferred schema";
+
 /// The builders for all tables of one chunk.
 pub(crate) struct TableBuilders<'a> {
     builders: Vec<(&'a Table, TableBuilder<'a>)>,
@@ -72,6 +74,7 @@ impl<'a> TableBuilders<'a> {
         let tables = plan.tables.iter().map(|table| {
             let kind = if raw_file == Some(&table.file) { FileKind::Raw } else { FileKind::Table };
             let (fields, keys) = match &table.columns {
+                Columns::Auto { .. } => unreachable!("{NOT_AUTO}"),
                 Columns::Raw => (raw_fields().into(), Vec::new()),
                 Columns::Typed(columns) => {
                     columns.iter().map(|column| (column.field(types), keys.find(&column.from))).unzip()
@@ -106,6 +109,7 @@ impl<'a> TableBuilders<'a> {
             }
             is_selected = true;
             match &table.columns {
+                Columns::Auto { .. } => unreachable!("{NOT_AUTO}"),
                 Columns::Raw => {
                     builder.push_raw(row, None);
                     is_in_raw_table = true;
@@ -131,7 +135,7 @@ impl<'a> TableBuilders<'a> {
         if !reasons.is_empty() && tables_with_row.is_empty() {
             let reason = reasons.join("; ");
             self.rejected.push_raw(row, Some(&reason));
-            Misfits::count(&mut self.misfits, row.record.id, reason);
+            Misfits::count(&mut self.misfits, row.record.id, reason, row.document);
         }
 
         if is_in_raw_table { TableSet::default() } else { tables_with_row }

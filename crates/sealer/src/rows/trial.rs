@@ -12,14 +12,9 @@ use arrow_schema::{DataType, TimeUnit};
 use chunk_store::FileKind;
 use rtrans::TransId;
 
+use crate::rows::cursor::Document;
 use crate::rows::tables::TableBatch;
-
-/// The `key` in the [`Error::Plan`](crate::Error::Plan) that rejects a first chunk because of [`Trial::doubt`].
-pub const FIRST_CHUNK: &str = "first chunk";
-
-/// The words by which a caller recognizes invalid JSON in the reason of a [`MisfitKind`], or in a [`FIRST_CHUNK`]
-/// error.
-pub const NOT_JSON: &str = "no JSON";
+use crate::rows::unmapped_values::Untaken;
 
 /// The result of a dry run: what sealing would do to the records of a chunk.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,6 +25,8 @@ pub struct Trial {
     pub misfits: Option<Misfits>,
     /// The columns whose timestamps would all be in 1970, which suggests that the plan has the wrong unit.
     pub early: Vec<String>,
+    /// The values that no column would store.
+    pub untaken: Untaken,
 }
 
 /// The year 1970 in microseconds.
@@ -101,6 +98,8 @@ pub struct Misfits {
     pub reason: String,
     /// The different reasons, in the order in which they appeared. Only the first few are kept.
     pub kinds: Vec<MisfitKind>,
+    /// Whether the plan reads JSON from one of them that is not JSON.
+    pub has_invalid_json: bool,
 }
 
 /// Records that did not fit for the same reason, apart from their values.
@@ -127,13 +126,20 @@ fn reason_without_value(reason: &str) -> &str {
 
 impl Misfits {
     /// Counts a rejected record. The first one creates the `Misfits`.
-    pub(crate) fn count(misfits_so_far: &mut Option<Misfits>, id: TransId, reason: String) {
+    pub(crate) fn count(
+        misfits_so_far: &mut Option<Misfits>,
+        id: TransId,
+        reason: String,
+        document: &Document<'_>,
+    ) {
         let misfits = misfits_so_far.get_or_insert_with(|| Misfits {
             records: 0,
             first: id,
             reason: reason.clone(),
             kinds: Vec::new(),
+            has_invalid_json: false,
         });
+        misfits.has_invalid_json |= document.is_err();
         misfits.records += 1;
         if let Some(same_kind) = misfits
             .kinds

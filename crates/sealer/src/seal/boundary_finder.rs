@@ -252,7 +252,7 @@ impl BoundaryFinder {
         let assigned = self.cursor.step(plan, record.id, record.type_no.0, &document)?;
         let lacks_block_number = assigned.misfit.is_some();
         if let Some(misfit) = assigned.misfit {
-            Misfits::count(&mut self.unplaced, record.id, misfit);
+            Misfits::count(&mut self.unplaced, record.id, misfit, &document);
         }
 
         self.scanned.add(record.bytes.len(), record.appended_at);

@@ -51,8 +51,6 @@ pub(crate) struct EncodedChunk {
     pub(crate) prefix: SpilledPrefix,
     /// How well the records matched the plan.
     pub(crate) trial: Trial,
-    /// The values of the records that matched no column, and are therefore not in the chunk.
-    pub(crate) untaken: Untaken,
     /// The record cursor after the last record.
     pub(crate) cursor: RecordCursor,
 }
@@ -185,15 +183,7 @@ impl ChunkBuilder<'_> {
         let files = add_inferred_files(&mut manifest, &prefix, bytes, rows, &stored_shape);
         cursor.shape = Some(stored_shape.shape);
         set_id_and_path(plan, &mut manifest, 0)?;
-        Ok(EncodedChunk {
-            manifest,
-            last: last_place,
-            files,
-            prefix,
-            trial,
-            untaken: Untaken::default(),
-            cursor,
-        })
+        Ok(EncodedChunk { manifest, last: last_place, files, prefix, trial, cursor })
     }
 
     /// Builds the chunk of tables whose columns the plan defines.
@@ -206,7 +196,7 @@ impl ChunkBuilder<'_> {
     ) -> Result<EncodedChunk, Error> {
         let ChunkBuilder { plan, field_ids, log, scratch } = self;
         let last_place = log.place(last);
-        let (((mut manifest, trial, untaken), (files, entries)), _) = scratch.work(job, |work| {
+        let (((mut manifest, trial), (files, entries)), _) = scratch.work(job, |work| {
             // These files are built in memory. Their size is estimated from the first record.
             let first_record_bytes = log.peek(base.next()).map_or(0, |record| record.len as u64);
             let estimated_bytes = first_record_bytes
@@ -233,7 +223,6 @@ impl ChunkBuilder<'_> {
             files,
             prefix: SpilledPrefix::default(),
             trial,
-            untaken,
             cursor,
         })
     }
@@ -249,11 +238,11 @@ pub(crate) fn fill_tables(
     cursor: &mut RecordCursor,
     last: TransId,
     emit: &mut dyn FnMut(TableBatch),
-) -> Result<(Manifest, Trial, Untaken), Error> {
+) -> Result<(Manifest, Trial), Error> {
     if plan.auto_table().is_some() {
         // A table with an inferred schema accepts every record, so there is nothing to report.
         return for_each_row(plan, log, base, cursor, last, &mut |_| Ok(()))
-            .map(|manifest| (manifest.clone(), clean_trial(&manifest), Untaken::default()));
+            .map(|manifest| (manifest.clone(), clean_trial(&manifest)));
     }
 
     let keys = keys(plan);
@@ -276,13 +265,18 @@ pub(crate) fn fill_tables(
 
     let misfits = tables.misfits.take();
     tables.finish()?.into_iter().for_each(&mut emit);
-    let trial = Trial { misfits, early: early_timestamps.early(), ..clean_trial(&manifest) };
-    Ok((manifest, trial, untaken))
+    let trial = Trial { misfits, early: early_timestamps.early(), untaken, ..clean_trial(&manifest) };
+    Ok((manifest, trial))
 }
 
 /// Returns the report for a chunk whose records all matched the plan.
 fn clean_trial(manifest: &Manifest) -> Trial {
-    Trial { records: manifest.last_transid - manifest.first_transid + 1, misfits: None, early: Vec::new() }
+    Trial {
+        records: manifest.last_transid - manifest.first_transid + 1,
+        misfits: None,
+        early: Vec::new(),
+        untaken: Untaken::default(),
+    }
 }
 
 /// Calls `visit` for every readable record up to `last`, and returns the partial manifest that [`fill_tables`]

@@ -3,7 +3,6 @@
 //! Start at `sealer`, which has the loop. A step uses `resume_point`, `boundary_finder`, `chunk_builder` and
 //! `publishing`, in that order.
 
-pub(crate) mod async_sealer;
 pub(crate) mod boundary_finder;
 pub(crate) mod chunk_builder;
 pub(crate) mod continuation;

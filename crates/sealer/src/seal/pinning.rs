@@ -114,7 +114,7 @@ pub(crate) fn apply_pins(
         }
 
         let shape = Arc::make_mut(&mut stored_shape.shape);
-        let mut affects_rows = shape.add_past_drops(&past_drops, last.last_transid);
+        let mut affects_rows = shape.add_past_drops(past_drops, last.last_transid);
         for pin in missing_pins {
             affects_rows |= shape.pin_after(pin, last.last_transid);
         }

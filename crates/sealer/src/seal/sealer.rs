@@ -26,7 +26,7 @@ use crate::files::removed::unless_removed;
 use crate::files::scratch::Scratch;
 use crate::plan::{Finality, Plan, Retain};
 use crate::rows::tables::schemas;
-use crate::rows::trial::{FIRST_CHUNK, Misfits};
+use crate::rows::trial::Misfits;
 use crate::rows::unmapped_values::Untaken;
 use crate::seal::boundary_finder::BoundaryFinder;
 use crate::seal::chunk_builder::{ChunkBase, ChunkBuilder, EncodedChunk};
@@ -76,8 +76,7 @@ pub enum Step {
 /// A step that a crash interrupts is repeated from its beginning. That is safe because object names depend only on
 /// their content, each manifest is written once, and the position in the log is committed only afterwards.
 ///
-/// The methods wait for the log and the store, and block the thread. In async code use
-/// [`AsyncSealer`](crate::AsyncSealer).
+/// The methods wait for the log and the store, and block the thread.
 #[derive(Debug)]
 pub struct Sealer {
     plan: Plan,
@@ -207,8 +206,8 @@ impl Sealer {
     }
 
     /// Validates the first chunk of a dataset before it is sealed, because sealing cannot be undone. If most of its
-    /// records would be rejected, or if all timestamps of a column lie in 1970, the step fails with [`Error::Plan`] and
-    /// the key [`FIRST_CHUNK`].
+    /// records would be rejected, or if all timestamps of a column lie in 1970, the step fails with
+    /// [`Error::FirstChunk`].
     #[must_use]
     pub fn questioning_first_chunk(mut self) -> Sealer {
         self.validates_first_chunk = true;
@@ -369,8 +368,10 @@ impl Sealer {
                 previewed_ids.preview_columns(&self.chain, &self.plan)?;
                 // This build writes nothing to the store.
                 let encoded = self.builder(&previewed_ids).build(&base, last)?;
-                if let Some(doubt) = encoded.trial.doubt() {
-                    return Err(Error::plan(FIRST_CHUNK, doubt));
+                if let Some(what) = encoded.trial.doubt() {
+                    let has_invalid_json =
+                        encoded.trial.misfits.is_some_and(|misfits| misfits.has_invalid_json);
+                    return Err(Error::FirstChunk { what, has_invalid_json });
                 }
                 validated_chunk = Some((previewed_ids.tables, encoded));
             }
@@ -586,7 +587,7 @@ impl Sealer {
 
     /// Publishes a chunk, and then commits the position in the log.
     fn publish(&mut self, encoded: EncodedChunk, resume: ResumePoint) -> Result<Step, Error> {
-        let EncodedChunk { manifest, last, files, prefix, trial, untaken, .. } = encoded;
+        let EncodedChunk { manifest, last, files, prefix, trial, .. } = encoded;
         let append_time = |id| self.reader.peek(id).and_then(|record| record.appended_at);
         let append_ms = |id| unix_ms(append_time(id).unwrap_or_else(|| self.clock.wall()));
         // Retention needs the chunk's latest append time. Recovered records keep their original time, so time can go
@@ -605,7 +606,7 @@ impl Sealer {
         let origin = self.commit(&mut draft, last, resume)?;
         let is_ours = origin.is_some();
         self.rejected = trial.misfits.filter(|_| is_ours);
-        self.untaken = Some(untaken).filter(|untaken| is_ours && !untaken.is_empty());
+        self.untaken = Some(trial.untaken).filter(|untaken| is_ours && !untaken.is_empty());
         let Some(origin) = origin else {
             // If the log does not match that chunk, the next step reports it.
             let _reported_later = self.find_resume_point();

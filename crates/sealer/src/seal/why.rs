@@ -1,8 +1,8 @@
 //! Sealing diagnostics: what a sealer would do next, what blocks it, and a dry run of the next chunk. Everything here
 //! is read-only, so a sealer may run at the same time.
 //!
-//! A record is *final* once the plan's finality rule allows it to be sealed. A *trial* is a dry run. Its *untaken*
-//! values are those that match no column, and *unplaced* records are those without a block number.
+//! A record is *final* once the plan's finality rule allows it to be sealed. *Unplaced* records are those without
+//! a block number.
 
 use chunk_store::{Error, Halt, Manifest, ManifestChain, Origin, Store};
 use host::Clock;
@@ -11,7 +11,6 @@ use rtrans::{Reader, TransId};
 use crate::files::field_ids::FieldIds;
 use crate::plan::{Pending, Plan};
 use crate::rows::trial::{Misfits, Trial};
-use crate::rows::unmapped_values::Untaken;
 use crate::seal::boundary_finder::BoundaryFinder;
 use crate::seal::chunk_builder::{ChunkBase, fill_tables};
 use crate::seal::resume_point::{ResumePoint, check_compatibility};
@@ -110,21 +109,7 @@ const TRIAL_RECORDS_MAX: u64 = 10_000;
 ///
 /// # Errors
 /// Those of [`why`]; [`Error::Halted`] where sealing would stop.
-#[doc(alias("dry_run"))]
 pub fn trial(plan: &Plan, log: &Reader, store: &Store, why: &Why) -> Result<Option<Trial>, Error> {
-    Ok(trial_with_untaken(plan, log, store, why)?.map(|(trial, _)| trial))
-}
-
-/// Like [`trial`], and also returns the values of these records that match no column.
-///
-/// # Errors
-/// Those of [`trial`].
-pub fn trial_with_untaken(
-    plan: &Plan,
-    log: &Reader,
-    store: &Store,
-    why: &Why,
-) -> Result<Option<(Trial, Untaken)>, Error> {
     let mut chain = ManifestChain::of(store);
     chain.refresh()?;
     let last = match why.state {
@@ -142,5 +127,5 @@ pub fn trial_with_untaken(
     let base = ChunkBase::of(&chain, resume);
     let last = last.min(last_allowed);
     fill_tables(plan, types, log, &base, &mut base.cursor_to(plan, log, last)?, last, &mut drop)
-        .map(|(_, trial, untaken)| Some((trial, untaken)))
+        .map(|(_, trial)| Some(trial))
 }

@@ -1,12 +1,9 @@
 //! `Column`: a column that a plan defines, with the JSON path of its value and its type. This file parses the names of
 //! types, and maps them to Arrow types. `value` converts the values.
 //!
-//! The released `ColumnKind` has only the *simple* types, so the internal `Type` adds decimals, dates and lists. A
-//! store that the first releases of Loghold created keeps their Arrow types: see `TypeSet`.
+//! A store that the first releases of Loghold created keeps their Arrow types: see `TypeSet`.
 
-use std::borrow::Cow;
 use std::fmt;
-use std::mem::ManuallyDrop;
 use std::sync::Arc;
 
 use arrow_schema::{DataType, Field, TimeUnit};
@@ -16,51 +13,42 @@ use crate::values::json::Json;
 use crate::values::json_path::JsonPath;
 use crate::values::value::{Cell, ParseOptions, fill, preview, unscaled};
 
-/// A column of a typed table. [`Plan::parse`](crate::Plan::parse) and [`Column::new`] create it.
+/// A column of a typed table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Column {
-    /// Its name in the table.
-    pub name: String,
-    /// Its type, if that is simple. For decimals, dates and lists it is `Utf8`: use [`Column::type_name`] for those.
-    pub kind: ColumnKind,
+    pub(crate) name: String,
+    pub(crate) kind: Type,
     /// The path of its value in the payload.
-    pub from: JsonPath,
-    /// Whether a record may lack this value. In a store of the first releases, the plan must also say so explicitly.
-    pub is_optional: bool,
-    /// The type that the column was created with. Read it through [`Column::of`], which respects a changed `kind`.
-    pub(crate) of: Type,
+    pub(crate) from: JsonPath,
     /// The plan's `required` key. `None` means "required" in stores of the first releases, and "optional" in others.
     pub(crate) required: Option<bool>,
     pub(crate) encoding: Encoding,
     /// The time zone of timestamp strings that name none.
     pub(crate) zone: Option<FixedOffset>,
-    /// Set only for the column `*`, which stands for all columns of a table with an inferred schema: the path and the
-    /// type of each pin, in the syntax of a plan.
-    pub(crate) pins: Option<Vec<(String, String)>>,
-    /// For the same column: the table's past drops (`PastDrop`), each as JSON.
-    pub(crate) past_drops: Vec<String>,
 }
 
-/// The types of columns, by the name that a plan gives them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ColumnKind {
-    /// `bool`: also accepts 0 and 1, and strings such as `true`.
+/// The type of a column.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Type {
+    /// Also accepts 0 and 1, and strings such as `true`.
     Bool,
-    /// `i64`: an integer, which may be written as `1.0` or as a string.
+    /// An integer, which may be written as `1.0` or as a string.
     I64,
-    /// `u64`: like `i64`, but not negative.
+    /// Like `I64`, but not negative.
     U64,
-    /// `f64`: the double nearest to a number, which may be written as a string.
+    /// The double nearest to a number, which may be written as a string.
     F64,
-    /// `utf8`: a string. A number is kept as it is written.
+    /// A string. A number is kept as it is written.
     Utf8,
-    /// `json`: any value, as JSON text with its numbers as they are written.
+    /// Any value, as JSON text with its numbers as they are written.
     Json,
-    /// `binary`: bytes, written as a string of hexadecimal digits, with or without `0x`, or as base64.
+    /// Bytes, written as a string of hexadecimal digits, with or without `0x`, or as base64.
     Binary,
-    /// `timestamp_s`, `timestamp_ms`, `timestamp_us`, `timestamp_ns`: a Unix timestamp in this unit, or a timestamp
-    /// as a string.
+    /// A Unix timestamp in this unit, or a timestamp as a string.
     Timestamp(TimeUnit),
+    Date,
+    Decimal(Decimal),
+    List(Box<Type>),
 }
 
 /// The mapping of a plan's types to Parquet types. A store never changes it, because engines cannot open a table
@@ -84,65 +72,24 @@ pub(crate) enum Encoding {
     Base64,
 }
 
-/// All types of columns.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Type {
-    Simple(ColumnKind),
-    Decimal(Decimal),
-    Date,
-    List(Box<Type>),
-}
-
-/// The names of the simple types, in the order in which messages list them.
-const NAMES: [(&str, ColumnKind); 11] = [
-    ("bool", ColumnKind::Bool),
-    ("i64", ColumnKind::I64),
-    ("u64", ColumnKind::U64),
-    ("f64", ColumnKind::F64),
-    ("utf8", ColumnKind::Utf8),
-    ("json", ColumnKind::Json),
-    ("binary", ColumnKind::Binary),
-    ("timestamp_s", ColumnKind::Timestamp(TimeUnit::Second)),
-    ("timestamp_ms", ColumnKind::Timestamp(TimeUnit::Millisecond)),
-    ("timestamp_us", ColumnKind::Timestamp(TimeUnit::Microsecond)),
-    ("timestamp_ns", ColumnKind::Timestamp(TimeUnit::Nanosecond)),
+/// The names of the types without parameters, in the order in which messages list them.
+const NAMES: [(&str, Type); 12] = [
+    ("bool", Type::Bool),
+    ("i64", Type::I64),
+    ("u64", Type::U64),
+    ("f64", Type::F64),
+    ("utf8", Type::Utf8),
+    ("json", Type::Json),
+    ("binary", Type::Binary),
+    ("timestamp_s", Type::Timestamp(TimeUnit::Second)),
+    ("timestamp_ms", Type::Timestamp(TimeUnit::Millisecond)),
+    ("timestamp_us", Type::Timestamp(TimeUnit::Microsecond)),
+    ("timestamp_ns", Type::Timestamp(TimeUnit::Nanosecond)),
+    ("date", Type::Date),
 ];
 
-impl ColumnKind {
-    /// Returns the type with this name.
-    pub fn of_name(name: &str) -> Option<ColumnKind> {
-        NAMES.iter().find(|(kind_name, _)| *kind_name == name).map(|(_, kind)| *kind)
-    }
-
-    /// Returns all names, separated by commas.
-    pub fn names() -> String {
-        NAMES.map(|(name, _)| name).join(", ")
-    }
-
-    fn name(self) -> &'static str {
-        NAMES.iter().find(|(_, kind)| *kind == self).map_or("column", |(name, _)| *name)
-    }
-
-    fn data_type(self, types: TypeSet) -> DataType {
-        match (self, types) {
-            (ColumnKind::Bool, _) => DataType::Boolean,
-            (ColumnKind::I64, _) => DataType::Int64,
-            (ColumnKind::U64, TypeSet::First) => DataType::UInt64,
-            (ColumnKind::U64, TypeSet::Common) => Decimal::U64.data_type(),
-            (ColumnKind::F64, _) => DataType::Float64,
-            (ColumnKind::Utf8 | ColumnKind::Json, _) => DataType::Utf8,
-            (ColumnKind::Binary, _) => DataType::Binary,
-            (ColumnKind::Timestamp(_), TypeSet::Common) => timestamp(TimeUnit::Microsecond),
-            // Parquet has no unit for seconds, so they are kept as milliseconds.
-            (ColumnKind::Timestamp(TimeUnit::Second), _) => timestamp(TimeUnit::Millisecond),
-            (ColumnKind::Timestamp(unit), _) => timestamp(unit),
-        }
-    }
-}
-
 impl Type {
-    /// Returns the type with this name: one of [`ColumnKind::names`], `date`, `decimal(p, s)` or
-    /// `list(TYPE)`.
+    /// Returns the type with one of the [names](Type::names).
     pub(crate) fn of_name(name: &str) -> Option<Type> {
         let name = name.trim();
         let items =
@@ -153,43 +100,47 @@ impl Type {
                 .filter(|item_type| !matches!(item_type, Type::List(_)))
                 .map(|item_type| Type::List(Box::new(item_type)));
         }
-        if name == "date" {
-            return Some(Type::Date);
-        }
-        let simple = ColumnKind::of_name(name).map(Type::Simple);
-        simple.or_else(|| Decimal::of_name(name).map(Type::Decimal))
+        let named = NAMES.into_iter().find(|(known, _)| *known == name).map(|(_, kind)| kind);
+        named.or_else(|| Decimal::of_name(name).map(Type::Decimal))
     }
 
     pub(crate) fn names() -> String {
-        format!("{}, date, decimal(p, s) with p up to 38, list(TYPE)", ColumnKind::names())
+        format!("{}, decimal(p, s) with p up to 38, list(TYPE)", NAMES.map(|(name, _)| name).join(", "))
     }
 
     /// Whether a value may be a string that encodes bytes.
     pub(crate) fn has_bytes(&self) -> bool {
         match self {
-            Type::Simple(kind) => *kind == ColumnKind::Binary,
-            Type::Decimal(_) => true,
-            Type::Date => false,
             Type::List(items) => items.has_bytes(),
+            kind => matches!(kind, Type::Binary | Type::Decimal(_)),
         }
     }
 
     pub(crate) fn name(&self) -> String {
         match self {
-            Type::Simple(kind) => kind.name().to_owned(),
             Type::Decimal(decimal) => decimal.to_string(),
-            Type::Date => "date".to_owned(),
             Type::List(items) => format!("list({})", items.name()),
+            _ => NAMES.iter().find(|(_, kind)| kind == self).map_or_default(|(name, _)| (*name).to_owned()),
         }
     }
 
     pub(crate) fn data_type(&self, types: TypeSet) -> DataType {
-        match self {
-            Type::Simple(kind) => kind.data_type(types),
-            Type::Decimal(decimal) => decimal.data_type(),
-            Type::Date => DataType::Date32,
+        match (self, types) {
+            (Type::Bool, _) => DataType::Boolean,
+            (Type::I64, _) => DataType::Int64,
+            (Type::U64, TypeSet::First) => DataType::UInt64,
+            (Type::U64, TypeSet::Common) => Decimal::U64.data_type(),
+            (Type::F64, _) => DataType::Float64,
+            (Type::Utf8 | Type::Json, _) => DataType::Utf8,
+            (Type::Binary, _) => DataType::Binary,
+            (Type::Timestamp(_), TypeSet::Common) => timestamp(TimeUnit::Microsecond),
+            // Parquet has no unit for seconds, so they are kept as milliseconds.
+            (Type::Timestamp(TimeUnit::Second), _) => timestamp(TimeUnit::Millisecond),
+            (Type::Timestamp(unit), _) => timestamp(*unit),
+            (Type::Date, _) => DataType::Date32,
+            (Type::Decimal(decimal), _) => decimal.data_type(),
             // The Parquet specification prescribes the name `element`.
-            Type::List(items) => {
+            (Type::List(items), _) => {
                 DataType::List(Arc::new(Field::new("element", items.data_type(types), true)))
             }
         }
@@ -202,66 +153,12 @@ pub(crate) fn timestamp(unit: TimeUnit) -> DataType {
 }
 
 impl Column {
-    /// Returns an optional column with the value at `from`. Its public fields can be changed afterwards. Only a
-    /// plan can have decimals, dates and lists.
-    ///
-    /// ```
-    /// use sealer::{Column, ColumnKind, JsonPath};
-    ///
-    /// let mut total = Column::new("total", ColumnKind::F64, JsonPath::new("order.total").unwrap());
-    /// total.is_optional = false;
-    /// assert_eq!(total.type_name(), "f64");
-    /// ```
-    pub fn new(name: impl Into<String>, kind: ColumnKind, from: JsonPath) -> Column {
-        Column::of_type(name.into(), Type::Simple(kind), from, Some(false))
-    }
-
-    pub(crate) fn of_type(name: String, of: Type, from: JsonPath, required: Option<bool>) -> Column {
-        let kind = if let Type::Simple(kind) = of { kind } else { ColumnKind::Utf8 };
-        let is_optional = required != Some(true);
-        let encoding = Encoding::default();
-        let zone = None;
-        Column {
-            name,
-            kind,
-            from,
-            is_optional,
-            of,
-            required,
-            encoding,
-            zone,
-            pins: None,
-            past_drops: Vec::new(),
-        }
-    }
-
-    /// Returns the precision and scale, if it is a `decimal(p, s)`.
-    pub fn decimal(&self) -> Option<Decimal> {
-        if let Type::Decimal(decimal) = *self.of() { Some(decimal) } else { None }
-    }
-
-    /// Returns its type by the name that plans use.
-    pub fn type_name(&self) -> String {
-        self.of().name()
-    }
-
-    /// Returns the column's type. If a caller has changed the public field `kind`, that takes precedence.
-    pub(crate) fn of(&self) -> Cow<'_, Type> {
-        self.non_simple_type().map_or(Cow::Owned(Type::Simple(self.kind)), Cow::Borrowed)
-    }
-
-    /// Returns the type if it is a decimal, a date or a list, which `kind` cannot express.
-    #[inline]
-    fn non_simple_type(&self) -> Option<&Type> {
-        Some(&self.of).filter(|of| !matches!(of, Type::Simple(_)) && self.kind == ColumnKind::Utf8)
-    }
-
     pub(crate) fn is_required(&self, types: TypeSet) -> bool {
-        !self.is_optional || (self.required.is_none() && types == TypeSet::First)
+        self.required.unwrap_or(types == TypeSet::First)
     }
 
     pub(crate) fn field(&self, types: TypeSet) -> Field {
-        Field::new(&self.name, self.of().data_type(types), !self.is_required(types))
+        Field::new(&self.name, self.kind.data_type(types), !self.is_required(types))
     }
 
     /// Stores the record's value in `cell`, which must be null, or returns why the value does not fit. `key` is the
@@ -276,9 +173,7 @@ impl Column {
     ) -> Result<(), String> {
         let Some(value) = self.from.find_at(document, key) else { return self.ensure_optional(types) };
         let options = ParseOptions { types, encoding: self.encoding, zone: self.zone };
-        // A simple type owns nothing, so skipping its destructor is safe, and saves a call for each value.
-        let simple_type = ManuallyDrop::new(Type::Simple(self.kind));
-        match fill(cell, self.non_simple_type().unwrap_or(&simple_type), value, options) {
+        match fill(cell, &self.kind, value, options) {
             Ok(()) if matches!(cell, Cell::Null) => self.ensure_optional(types),
             Ok(()) => Ok(()),
             Err(advice) => Err(self.mismatch_reason(value, advice)),
@@ -292,7 +187,7 @@ impl Column {
 
     #[cold]
     fn mismatch_reason(&self, value: &Json<'_>, advice: &str) -> String {
-        let reason = format!("{} is no {}: {}", self.from.as_str(), self.type_name(), preview(value));
+        let reason = format!("{} is no {}: {}", self.from.as_str(), self.kind.name(), preview(value));
         if advice.is_empty() { reason } else { format!("{reason} ({advice})") }
     }
 }
@@ -302,11 +197,11 @@ const PRECISION_MAX: u8 = 38;
 
 /// The precision and scale of the type `decimal(p, s)`, for amounts of money that must be added up without loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Decimal {
+pub(crate) struct Decimal {
     /// The highest number of digits: 1 to 38.
-    pub precision: u8,
+    pub(crate) precision: u8,
     /// The number of digits after the point.
-    pub scale: u8,
+    pub(crate) scale: u8,
 }
 
 impl Decimal {
@@ -374,8 +269,14 @@ mod tests {
     fn null_fits_unless_the_column_is_required_or_the_store_began_before_that_word() {
         let document = Json::parse(br#"{"a":null,"b":"","c":1}"#).unwrap();
         let read = |from: &str, required, types| {
-            let of = Type::of_name("i64").unwrap();
-            let column = Column::of_type("a".to_owned(), of, JsonPath::new(from).unwrap(), required);
+            let column = Column {
+                name: "a".to_owned(),
+                kind: Type::I64,
+                from: JsonPath::new(from).unwrap(),
+                required,
+                encoding: Encoding::Hex,
+                zone: None,
+            };
             let mut cell = Cell::Null;
             column.fill(&mut cell, &document, None, types).map(|()| cell)
         };

@@ -4,7 +4,7 @@
 //! or is a leap second.
 
 use std::borrow::Cow;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use chrono::{
     DateTime, Datelike, FixedOffset, NaiveDate, NaiveDateTime, NaiveTime, Offset, SecondsFormat, TimeZone,
@@ -18,13 +18,6 @@ pub fn time_text(time: SystemTime) -> String {
     let micros = host::unix_time(time).as_micros();
     let time = i64::try_from(micros).ok().and_then(DateTime::from_timestamp_micros);
     rfc3339(time.unwrap_or(DateTime::<Utc>::MAX_UTC))
-}
-
-/// Parses a timestamp with a zone, such as the output of [`time_text`]. Returns `None` if it is before 1970, or finer
-/// than a microsecond.
-pub fn time_of_text(text: &str) -> Option<SystemTime> {
-    let nanos = u64::try_from(nanos_of_text(text)?).ok().filter(|nanos| nanos.is_multiple_of(1000))?;
-    SystemTime::UNIX_EPOCH.checked_add(Duration::from_nanos(nanos))
 }
 
 /// The result of parsing a string as a timestamp.

@@ -13,7 +13,7 @@ use base64::alphabet;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use chrono::FixedOffset;
 
-use crate::values::column::{ColumnKind, Encoding, Type, TypeSet};
+use crate::values::column::{Encoding, Type, TypeSet};
 use crate::values::json::Json;
 use crate::values::time_text::{TextTime, date_of_text, time_in_text};
 
@@ -57,13 +57,9 @@ pub(crate) fn fill<'a>(
     options: ParseOptions,
 ) -> Result<(), Advice> {
     let new_cell = match (column_type, value) {
-        (Type::Simple(ColumnKind::Utf8), Json::Text(text)) => Cell::Text(Cow::Borrowed(text)),
-        (Type::Simple(ColumnKind::I64), Json::Integer(number)) if i64::try_from(*number).is_ok() => {
-            Cell::Integer(*number)
-        }
-        (Type::Simple(ColumnKind::U64), Json::Integer(number)) if u64::try_from(*number).is_ok() => {
-            Cell::Integer(*number)
-        }
+        (Type::Utf8, Json::Text(text)) => Cell::Text(Cow::Borrowed(text)),
+        (Type::I64, Json::Integer(number)) if i64::try_from(*number).is_ok() => Cell::Integer(*number),
+        (Type::U64, Json::Integer(number)) if u64::try_from(*number).is_ok() => Cell::Integer(*number),
         _ => return convert(cell, column_type, value, options),
     };
     // The old cell is null and owns nothing, so forgetting it saves the call of its destructor.
@@ -78,22 +74,38 @@ fn convert<'a>(
     value: &'a Json<'_>,
     options: ParseOptions,
 ) -> Result<(), Advice> {
-    let is_text = matches!(column_type, Type::Simple(ColumnKind::Utf8 | ColumnKind::Json));
+    let is_text = matches!(column_type, Type::Utf8 | Type::Json);
     // Outside text columns, a blank string means null.
     if !is_text && value.text().is_some_and(|text| text.chars().all(char::is_whitespace)) {
         return Ok(());
     }
 
-    *cell = match column_type {
-        Type::Simple(kind) => return fill_simple(cell, *kind, value, options),
-        Type::Decimal(decimal) if options.encoding == Encoding::Base64 => {
+    *cell = match (column_type, value) {
+        (Type::Bool, _) => Cell::Bool(boolean(value).ok_or("")?),
+        (Type::I64, _) => Cell::Integer(i64::try_from(integer(value).ok_or("")?).map_err(|_| "")?.into()),
+        (Type::U64, _) => Cell::Integer(u64::try_from(integer(value).ok_or("")?).map_err(|_| "")?.into()),
+        (Type::F64, _) => Cell::F64(float(value).ok_or("")?),
+        (Type::Utf8, Json::Text(text)) => Cell::Text(Cow::Borrowed(text)),
+        (Type::Utf8, Json::Integer(_) | Json::Decimal(_)) => Cell::Text(number_text(value).ok_or("")?),
+        (Type::Utf8, Json::Bool(is_true)) => Cell::Text(is_true.to_string().into()),
+        (Type::Utf8, _) => return Err("`json` takes any value"),
+        (Type::Json, _) => Cell::Text(value.to_string().into()),
+        (Type::Binary, Json::Text(text)) => {
+            let bytes = match options.encoding {
+                Encoding::Hex => bytes_of_hex(text.strip_prefix("0x").unwrap_or(text)),
+                Encoding::Base64 => base64(text),
+            };
+            Cell::Bytes(bytes.ok_or("")?.into())
+        }
+        (Type::Binary, _) => return Err(""),
+        (Type::Timestamp(unit), _) => Cell::Integer(timestamp(value, *unit, options)?.into()),
+        (Type::Date, _) => Cell::Integer(date(value).ok_or("")?.into()),
+        (Type::Decimal(decimal), _) if options.encoding == Encoding::Base64 => {
             let bytes = value.text().and_then(base64).ok_or("")?;
             Cell::Integer(decimal.of_bytes(&bytes).ok_or("")?)
         }
-        Type::Decimal(decimal) => Cell::Integer(decimal.read(value).ok_or("")?),
-        Type::Date => Cell::Integer(date(value).ok_or("")?.into()),
-        Type::List(item_type) => {
-            let Json::List(list) = value else { return Err("it is no list") };
+        (Type::Decimal(decimal), _) => Cell::Integer(decimal.read(value).ok_or("")?),
+        (Type::List(item_type), Json::List(list)) => {
             let mut cells = Vec::with_capacity(list.len());
             for item in list {
                 let cell = cells.push_mut(Cell::Null);
@@ -103,40 +115,7 @@ fn convert<'a>(
             }
             Cell::List(cells)
         }
-    };
-    Ok(())
-}
-
-/// The part of [`convert`] for all types but decimals, dates and lists.
-fn fill_simple<'a>(
-    cell: &mut Cell<'a>,
-    kind: ColumnKind,
-    value: &'a Json<'_>,
-    options: ParseOptions,
-) -> Result<(), Advice> {
-    *cell = match (kind, value) {
-        (ColumnKind::Bool, _) => Cell::Bool(boolean(value).ok_or("")?),
-        (ColumnKind::I64, _) => {
-            Cell::Integer(i64::try_from(integer(value).ok_or("")?).map_err(|_| "")?.into())
-        }
-        (ColumnKind::U64, _) => {
-            Cell::Integer(u64::try_from(integer(value).ok_or("")?).map_err(|_| "")?.into())
-        }
-        (ColumnKind::F64, _) => Cell::F64(float(value).ok_or("")?),
-        (ColumnKind::Utf8, Json::Text(text)) => Cell::Text(Cow::Borrowed(text)),
-        (ColumnKind::Utf8, Json::Integer(_) | Json::Decimal(_)) => Cell::Text(number_text(value).ok_or("")?),
-        (ColumnKind::Utf8, Json::Bool(is_true)) => Cell::Text(is_true.to_string().into()),
-        (ColumnKind::Utf8, _) => return Err("`json` takes any value"),
-        (ColumnKind::Json, _) => Cell::Text(value.to_string().into()),
-        (ColumnKind::Binary, Json::Text(text)) => {
-            let bytes = match options.encoding {
-                Encoding::Hex => bytes_of_hex(text.strip_prefix("0x").unwrap_or(text)),
-                Encoding::Base64 => base64(text),
-            };
-            Cell::Bytes(bytes.ok_or("")?.into())
-        }
-        (ColumnKind::Binary, _) => return Err(""),
-        (ColumnKind::Timestamp(unit), _) => Cell::Integer(timestamp(value, unit, options)?.into()),
+        (Type::List(_), _) => return Err("it is no list"),
     };
     Ok(())
 }

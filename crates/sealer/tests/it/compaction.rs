@@ -2,11 +2,11 @@
 //! stay readable.
 
 use rtrans::TypeNo;
-use sealer::{Compacted, Compaction, ManifestChain, compact, compact_each};
+use sealer::{Compacted, ManifestChain};
 
-use crate::world::{World, Wrong, plan, plan_with, records};
+use crate::world::{World, Wrong, compact, plan, plan_with, records};
 
-const ALL: Compaction = Compaction { bytes_max: 1 << 30, chunks_min: 2 };
+const ALL: u64 = 1 << 30;
 
 fn filled(world: &World, plan: &sealer::Plan, chunks: u8) -> rtrans::Log {
     let log = world.log();
@@ -69,7 +69,7 @@ fn chunks_that_expire_during_a_compaction_are_skipped_and_later_ones_are_merged(
     let store = world.memory.store();
     let mut chain = ManifestChain::of(&store);
     let chunks = chain.next_after(0).unwrap();
-    let pairs = Compaction { bytes_max: chunks[0].bytes() * 5 / 2, chunks_min: 2 };
+    let pairs = chunks[0].bytes() * 5 / 2;
     let mut reports = Vec::new();
     let mut report = |compacted| {
         if reports.is_empty() {
@@ -82,7 +82,7 @@ fn chunks_that_expire_during_a_compaction_are_skipped_and_later_ones_are_merged(
             skipped => Err(skipped),
         });
     };
-    compact_each(&plan, &store, pairs, &mut report).unwrap();
+    sealer::compact(&plan, &store, pairs, &mut report).unwrap();
     let skipped = |blocks| Err(Compacted::Overtaken(blocks));
     assert_eq!(reports, [Ok(0..=3), skipped(4..=7), skipped(8..=11), Ok(12..=15)]);
 }

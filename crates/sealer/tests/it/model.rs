@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use host::sim::{Random, repetitions};
 use rtrans::{Log, TransId, TypeNo};
-use sealer::{Compaction, Line, Plan, Reading, compact};
+use sealer::{Line, Plan, Reading};
 
-use crate::world::{World, Wrong, plan, records};
+use crate::world::{World, Wrong, compact, plan, records};
 
 const STEPS: usize = 60;
 
@@ -100,8 +100,8 @@ impl Walk {
 
     fn compact(&mut self) {
         let (wrong, crash_at) = self.plan_trouble();
-        let compaction = Compaction { bytes_max: 1 << (10 + self.dice.below(10)), chunks_min: 2 };
-        let compacted = compact(&self.plan, &self.world.memory.store(), compaction);
+        let bytes_max = 1 << (10 + self.dice.below(10));
+        let compacted = compact(&self.plan, &self.world.memory.store(), bytes_max);
         if !wrong {
             assert!(compacted.is_ok(), "seed {}: {compacted:?}", self.seed);
         }

@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use rtrans::{TransId, TypeNo};
-use sealer::{Compaction, Line, Reading, compact};
+use sealer::{Line, Reading};
 
-use crate::world::{World, plan, plan_with, records};
+use crate::world::{World, compact, plan, plan_with, records};
 
 fn reading(world: &World, plan: &sealer::Plan, log: &rtrans::Log, blocks: std::ops::Range<u64>) -> Reading {
     Reading::new(&world.memory.store(), Some((plan.clone(), log.reader().clone())), blocks)
@@ -34,8 +34,7 @@ fn records_that_are_sealed_and_trimmed_while_they_are_read_are_given_once() {
                     world.sealer(&plan, &log).seal_all().unwrap();
                 }
                 if lines.len() == compact_after {
-                    compact(&plan, &world.memory.store(), Compaction { bytes_max: 1 << 30, chunks_min: 2 })
-                        .unwrap();
+                    compact(&plan, &world.memory.store(), 1 << 30).unwrap();
                 }
             }
             let expected: Vec<_> =

@@ -8,13 +8,13 @@ use bytes::Bytes;
 use chunk_store::{UnfinishedRepair, repair};
 use rtrans::{Log, TypeNo};
 use sealer::{
-    Compaction, Continuation, Created, Depth, Error, Manifest, ManifestChain, Place, Plan, SealedTables,
-    Store, audit, compact, continue_store,
+    Continuation, Created, Depth, Error, Manifest, ManifestChain, Place, Plan, SealedTables, Store, audit,
+    continue_store,
 };
 
-use crate::world::{Memory, World, plan, plan_with};
+use crate::world::{Memory, World, compact, plan, plan_with};
 
-const ALL: Compaction = Compaction { bytes_max: 1 << 30, chunks_min: 2 };
+const ALL: u64 = 1 << 30;
 
 fn manifest(sequence: u64) -> String {
     format!("manifests/{sequence:020}.json")

@@ -390,24 +390,3 @@ fn why_says_how_far_sealing_is_and_what_stops_it_beside_a_sealer() {
     world.memory.remove_manifests();
     assert!(matches!(why().state, SealState::Halted(Halt::StoreBehind { .. })));
 }
-
-#[test]
-fn columns_that_a_program_builds_or_changes_are_sealed_as_it_says() {
-    use sealer::{Column, ColumnKind, Columns, JsonPath, Line};
-
-    let mut plan = plan_with("", "[[table]]\nfile = 't.parquet'\ncolumns = [{ name = 'a', type = 'date' }]");
-    let Columns::Typed(columns) = &mut plan.tables[0].columns else { panic!("the table is typed") };
-    columns[0].kind = ColumnKind::I64;
-    columns[0].is_optional = false;
-    columns.push(Column::new("b", ColumnKind::Bool, JsonPath::new("inner.b").unwrap()));
-    let world = World::new(1);
-    let log = world.log();
-    for record in [r#"{"a":7,"inner":{"b":true}}"#, r#"{"inner":{"b":true}}"#] {
-        log.append(TypeNo(1), record.as_bytes()).unwrap();
-    }
-    world.sealer(&plan, &log).to_end().seal_all().unwrap();
-    let [Line::Row { values, .. }, Line::Row { table, .. }] = &world.read(&plan, None, 0..9)[..] else {
-        panic!("each record is a row");
-    };
-    assert_eq!((&values["a"], &values["b"], table.as_str()), (&7.into(), &true.into(), "_rejected"));
-}

@@ -3,12 +3,12 @@
 use host::sim::{Random, SimDisk, repetitions};
 use rtrans::{Log, TransId, TypeNo};
 use sealer::{
-    Compaction, Dataset, Depth, Error, IcebergManifests, Keeper, LiveTables, Manifest, Plan, Scratch,
-    SealedTables, Sealer, Source, Store, Upkeep, accept_loss, audit, compact,
+    Dataset, Depth, Error, IcebergManifests, Keeper, LiveTables, Manifest, Plan, Scratch, SealedTables,
+    Sealer, Source, Store, Upkeep, accept_loss, audit,
 };
 use serde_json::{Value, json};
 
-use crate::world::{World, Wrong, plan, plan_with, records};
+use crate::world::{World, Wrong, compact, plan, plan_with, records};
 
 fn auto(cut: u64, pins: &str) -> Plan {
     let table = format!("[[table]]\nfile = 'records.parquet'\ncolumns = 'auto'\npins = {{ {pins} }}\n");
@@ -60,7 +60,7 @@ fn the_shape_and_the_records_are_the_same_unsealed_sealed_and_merged() {
     (0..3).for_each(|_| drop(world.sealer(&plan, &log).step().unwrap()));
     assert_eq!((table(&world).chunks().len(), table(&world).shape()), (3, unsealed.shape()));
     assert_eq!(stored(&world), orders());
-    compact(&plan, &store, Compaction { bytes_max: u64::MAX, chunks_min: 2 }).unwrap();
+    compact(&plan, &store, u64::MAX).unwrap();
     assert_eq!((table(&world).chunks().len(), table(&world).shape()), (1, unsealed.shape()));
     assert_eq!(stored(&world), orders());
     assert_eq!(records(&world.read(&plan, None, 4..5))[0].1, 5, "a record keeps its type");

@@ -2,10 +2,10 @@
 
 use host::sim::Random;
 use rtrans::{Reader, TransId, TypeNo};
-use sealer::{Compaction, Error, FIRST_CHUNK, Halt, Line, Plan, Sealer, Source, Step, compact};
+use sealer::{Error, Halt, Line, Plan, Sealer, Source, Step};
 use serde_json::Value;
 
-use crate::world::{Memory, World, plan_with};
+use crate::world::{Memory, World, compact, plan_with};
 
 const BY_N: &str = "numbering = { field = 'n' }\n[cut]\nrecords = 3";
 const NUMBERS: &str = "[[table]]\nfile = 'numbers.parquet'\ncolumns = [{ name = 'n', type = 'i64' }]\n";
@@ -150,8 +150,8 @@ fn a_first_chunk_is_questioned_before_anything_is_written() {
         let sealed = world.sealer(&plan, &log).questioning_first_chunk().step();
         match doubt {
             Some(doubt) => {
-                let Err(Error::Plan { key, what }) = sealed else { panic!("{kind}: {sealed:?}") };
-                assert!(key == FIRST_CHUNK && what.contains(doubt), "{what}");
+                let Err(Error::FirstChunk { what, .. }) = sealed else { panic!("{kind}: {sealed:?}") };
+                assert!(what.contains(doubt), "{what}");
                 assert_eq!(world.memory.names(), <[String; 0]>::default());
                 assert_eq!(log.finalized().unwrap(), None, "the records can still be rolled back");
                 assert!(
@@ -197,8 +197,7 @@ fn columns_may_come_and_go_and_compaction_keeps_them_all() {
         world.sealer(plan, &log).seal_all().unwrap();
     }
     let before = world.read(&plans[2], None, 0..9);
-    let written =
-        compact(&plans[2], &world.memory.store(), Compaction { bytes_max: 1 << 30, chunks_min: 2 }).unwrap();
+    let written = compact(&plans[2], &world.memory.store(), 1 << 30).unwrap();
     assert_eq!(written[0].replaces.len(), 3);
     let values =
         |column| rows(&world, &plans[2], column).into_iter().map(|(_, _, value)| value).collect::<Vec<_>>();

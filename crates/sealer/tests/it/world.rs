@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use host::sim::{ManualClock, SimDisk};
 use rtrans::{Log, Options, Reader, Record, Threads};
-use sealer::{Created, Error, Line, Place, Plan, Reading, Sealer, Source, Store};
+use sealer::{Compacted, Created, Error, Line, Manifest, Place, Plan, Reading, Sealer, Source, Store};
 
 /// The prefix of notes about the timelines of a log that contain its last sealed record.
 const NOTES: &str = "timelines/";
@@ -254,4 +254,15 @@ pub(crate) fn plan_with(more: &str, tables: &str) -> Plan {
         }
     }
     Plan::parse(&format!("{text}{more}\n{tables}")).unwrap()
+}
+
+/// Compacts a store, and returns the new chunks.
+pub(crate) fn compact(plan: &Plan, store: &Store, bytes_max: u64) -> Result<Vec<Manifest>, Error> {
+    let mut chunks = Vec::new();
+    sealer::compact(plan, store, bytes_max, &mut |compacted| {
+        if let Compacted::Merged(chunk) = compacted {
+            chunks.push(*chunk);
+        }
+    })?;
+    Ok(chunks)
 }

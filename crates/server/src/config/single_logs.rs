@@ -7,7 +7,7 @@ use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use api::plans::file::{read_plan, read_plan_with_maintenance};
+use api::plans::file::read_plan;
 use api::plans::messages::maintenance_failed_message;
 use api::plans::messages::{
     LOST_RACE, UNPLACED, print_sealed, report_dropped_values, report_misfits, warn_if_lossy,
@@ -21,7 +21,7 @@ use cli::terminal::notes::Notes;
 use cli::terminal::output;
 use host::locked;
 use quantity::show_duration;
-use sealer::{Error, Plan, Store, Upkeep};
+use sealer::{Error, Plan, Store};
 use streams::{
     LogLocation, Output, OutputEvent, OutputSettings, PlanSource, SealingMode, SingleLogConfig, Stream,
     Streams, path_in,
@@ -254,15 +254,6 @@ impl PlanSource for PlanFile {
             return Ok(plan.clone());
         }
         read_plan(&self.path).map_err(|error| Error::plan("file", error.message))
-    }
-
-    fn maintenance(&self) -> Result<Option<Upkeep>, Error> {
-        if self.path == Path::new("-") {
-            return Ok(None);
-        }
-        read_plan_with_maintenance(&self.path)
-            .map(|(_, maintenance)| maintenance)
-            .map_err(|error| Error::plan("file", error.message))
     }
 
     fn store(&self, plan: &Plan) -> Result<Store, Error> {

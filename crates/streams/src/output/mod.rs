@@ -144,6 +144,7 @@ impl Output {
     pub fn validate_plan(&self, source: &dyn PlanSource) -> Result<(), sealer::Error> {
         let (Ok((tables, log)), Ok(plan)) = (self.tables(), source.plan()) else { return Ok(()) };
         let Some(current) = tables.live.outlook(&log) else { return Ok(()) };
+        let plan = Plan { upkeep: None, ..plan };
         if *tables.plan == plan {
             return Ok(());
         }
@@ -171,8 +172,9 @@ impl Output {
         // Read the source's revision number before its plan. If the plan changes in between, the cached revision is
         // outdated, which causes another reload.
         let revision = source.revision();
-        let loaded = source.plan()?;
-        let maintenance = source.maintenance()?;
+        let mut loaded = source.plan()?;
+        // Other maintenance settings need no other tables.
+        let maintenance = loaded.upkeep.take();
         let mut cached = locked(&self.plan);
         if let Some((newer, cached_revision)) = &*cached
             && *cached_revision > revision

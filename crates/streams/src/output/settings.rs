@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sealer::{Manifest, Misfits, PinGuard, Plan, Store, Untaken, Upkeep};
+use sealer::{Manifest, Misfits, PinGuard, Plan, Store, Untaken};
 
 use crate::id_set::IdSet;
 
@@ -59,15 +59,6 @@ pub trait PlanSource: fmt::Debug + Send + Sync {
     /// Returns the guard that can abort a table rewrite for a pin (a type override).
     fn pin_guard(&self) -> Option<Arc<dyn PinGuard>> {
         None
-    }
-
-    /// Returns the maintenance settings (compaction and retention) for the plan's store, or `None` to disable
-    /// maintenance.
-    ///
-    /// # Errors
-    /// [`sealer::Error::Plan`].
-    fn maintenance(&self) -> Result<Option<Upkeep>, sealer::Error> {
-        Ok(None)
     }
 
     /// Opens the store of the plan.

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use host::locked;
 use sealer::{
     Columns, Cut, Expiry, Filter, Finality, Late, Layout, Numbering, Pin, PinGuard, Plan, Retain, Store,
-    Table, Upkeep, last_bounds,
+    Table, last_bounds,
 };
 
 use crate::error::{Error, Superseded};
@@ -362,8 +362,10 @@ impl NamedState {
 impl PlanSource for NamedState {
     fn plan(&self) -> Result<Plan, sealer::Error> {
         let file = format!("{RECORDS}.parquet");
-        let columns =
-            Columns::auto_after(&self.planned_pins(&self.metadata()), &self.deletions().past_drops());
+        let columns = Columns::Auto {
+            pins: self.planned_pins(&self.metadata()),
+            past_drops: self.deletions().past_drops(),
+        };
         Ok(Plan {
             dataset: self.name.clone(),
             store: self.table_store().url().to_owned(),
@@ -378,6 +380,7 @@ impl PlanSource for NamedState {
             late: Late::Stop,
             parent: None,
             layout: Layout::Loghold,
+            upkeep: Some(self.settings().maintenance.clone()),
             retain: Retain::All,
             consumer: SEALER.to_owned(),
             tables: vec![Table { type_no: None, filter: Filter::default(), file, columns }],
@@ -419,10 +422,6 @@ impl PlanSource for NamedState {
 
     fn pin_guard(&self) -> Option<Arc<dyn PinGuard>> {
         Some(Arc::<PinControl>::clone(&self.pin_control))
-    }
-
-    fn maintenance(&self) -> Result<Option<Upkeep>, sealer::Error> {
-        Ok(Some(self.settings().maintenance.clone()))
     }
 
     fn store(&self, _: &Plan) -> Result<Store, sealer::Error> {

@@ -317,7 +317,10 @@ impl PlanSource for PinnedDuringStep {
     fn plan(&self) -> Result<Plan, sealer::Error> {
         let mut plan = self.unpinned.plan()?;
         if *locked(&self.is_pinned) {
-            plan.tables[0].columns = sealer::Columns::auto(&[sealer::Pin::new("n", "text").unwrap()]);
+            plan.tables[0].columns = sealer::Columns::Auto {
+                pins: vec![sealer::Pin::new("n", "text").unwrap()],
+                past_drops: Vec::new(),
+            };
         }
         plan.cut.records = Some(1);
         Ok(plan)

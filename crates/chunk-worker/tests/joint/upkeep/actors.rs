@@ -9,8 +9,7 @@ use chunk_worker::Follower;
 use host::sim::{ManualClock, Random, SimDisk};
 use rtrans::{Log, Options, Threads, TypeNo};
 use sealer::{
-    Compaction, Depth, Expiry, Keeper, Plan, SealedTables, Sealer, Source, Upkeep, audit, compact,
-    write_iceberg,
+    Depth, Expiry, Keeper, Plan, SealedTables, Sealer, Source, Upkeep, audit, compact, write_iceberg,
 };
 
 use crate::bucket::FILE;
@@ -209,7 +208,7 @@ pub(super) fn compactor(site: &Site, gate: &Gate, _: usize) {
     // Half of the runs leave the merging to the keepers.
     while gate.begin().is_some() {
         if !site.is_calm() && site.seed % 4 < 2 {
-            let compacted = compact(&site.plan(0, ""), &store, Compaction { bytes_max: 9000, chunks_min: 2 });
+            let compacted = compact(&site.plan(0, ""), &store, 9000, &mut drop);
             compacted.err().inspect(|error| expect_passing(gate, error));
         }
     }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use host::sim::ManualClock;
-use sealer::{Compaction, Dataset, Expiry, Keeper, Loss, SealedTables, accept_clock, accept_loss, compact};
+use sealer::{Dataset, Expiry, Keeper, Loss, SealedTables, accept_clock, accept_loss, compact};
 
 use crate::bucket::FILE;
 use crate::upkeep::GRACE;
@@ -194,7 +194,7 @@ fn rows_expire_although_somebody_compacts_after_each_chunk() {
         site.bucket.judge().age_max = Duration::ZERO;
         let plan = site.plan(0, "");
         let store = site.bucket.store();
-        let merge = || compact(&plan, &store, Compaction { bytes_max: 1 << 30, chunks_min: 2 }).unwrap();
+        let merge = || compact(&plan, &store, 1 << 30, &mut drop).unwrap();
         let mut keeper = site.keeper(&store);
         for _ in 0..20 {
             site.play(&mut keeper, 1, DAY);

@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use api::plans::file::read_plan_with_maintenance;
+use api::plans::file::read_plan;
 use api::plans::messages::unconfirmed_message;
 use api::plans::messages::{
     LOST_RACE, UNPLACED, print_sealed, report_dropped_values, report_misfits, warn_if_lossy,
@@ -19,7 +19,7 @@ use cli::terminal::notes::{Notes, WarningDeduplicator};
 use cli::terminal::output::{OutputWriter, print};
 use host::Clock;
 use rtrans::{Create, Log, Options, Reader};
-use sealer::{Error, Keeper, Plan, Sealer, Source, Step, Upkeep};
+use sealer::{Error, Keeper, Plan, Sealer, Source, Step};
 
 use super::example::example_plan;
 use crate::standalone::sealing::{maintenance, why};
@@ -46,11 +46,11 @@ fn seal(
     out: &mut OutputWriter,
     notes: &Notes,
 ) -> CommandResult<Exit> {
-    let SealInputs { plan, maintenance, log } = read_inputs(arguments)?;
+    let SealInputs { plan, log } = read_inputs(arguments)?;
     warn_if_lossy(&plan, notes);
     let mut sealer = open_sealer(plan.clone(), log, settings)?;
-    let keeper = maintenance
-        .map(|maintenance| Keeper::new(plan, maintenance, sealer.chain().store(), &Clock::system()));
+    let keeper =
+        plan.upkeep.clone().map(|upkeep| Keeper::new(plan, upkeep, sealer.chain().store(), &Clock::system()));
     if !arguments.force {
         sealer = sealer.questioning_first_chunk();
     }
@@ -74,8 +74,6 @@ fn seal(
 /// The plan file's contents and the log's directory.
 struct SealInputs<'a> {
     plan: Plan,
-    /// The settings of the keeper (the compactor), if the plan has an `[upkeep]` section.
-    maintenance: Option<Upkeep>,
     log: &'a Path,
 }
 
@@ -84,8 +82,7 @@ fn read_inputs(arguments: &SealArguments) -> CommandResult<SealInputs<'_>> {
     let (Some(log), Some(plan)) = (&arguments.log, &arguments.plan) else {
         return Err(CommandError::usage("--log and --plan are required"));
     };
-    let (plan, maintenance) = read_plan_with_maintenance(plan)?;
-    Ok(SealInputs { plan, maintenance, log })
+    Ok(SealInputs { plan: read_plan(plan)?, log })
 }
 
 /// Prints the result of one sealer step.

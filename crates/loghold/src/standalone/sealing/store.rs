@@ -13,10 +13,7 @@ use cli::terminal::notes::Notes;
 use cli::terminal::output::{print_object, print_rows};
 use quantity::counted;
 use rtrans::{Reader, TransId};
-use sealer::{
-    Compacted, Compaction, Continuation, Continued, Depth, Error, Halt, audit, compact_each, continue_store,
-    write_iceberg,
-};
+use sealer::{Compacted, Continuation, Continued, Depth, Error, Halt, audit, continue_store, write_iceberg};
 use serde::Serialize;
 use streams::Damage;
 
@@ -288,9 +285,8 @@ fn compact(arguments: &CompactArguments, settings: &Settings) -> CommandResult<E
     ensure_not_data_dir(&plan.store)?;
     let notes = Notes::new(settings);
     let store = open_store_to_read(&plan.store, settings)?;
-    let limits = Compaction { bytes_max: arguments.bytes_max, chunks_min: 2 };
     let mut reports = Vec::new();
-    let result = compact_each(&plan, &store, limits, &mut |compacted| match compacted {
+    let result = sealer::compact(&plan, &store, arguments.bytes_max, &mut |compacted| match compacted {
         Compacted::Merged(chunk) => reports.push(SealedChunkReport::new(&chunk)),
         Compacted::Overtaken(blocks) => {
             notes.note(&format!(

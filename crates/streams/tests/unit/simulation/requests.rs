@@ -9,7 +9,7 @@ use bytes::Bytes;
 use chunk_store::{Created, Dated, Error, Place};
 use host::sim::SimDisk;
 use host::{Clock, locked};
-use sealer::{Compaction, ManifestChain, Scratch, Store, compact};
+use sealer::{ManifestChain, Scratch, Store, compact};
 
 use super::bucket::BucketClient;
 use super::machine::{Machine, NoCache, World, record, run_task_step};
@@ -286,8 +286,9 @@ fn the_manifests_of_another_process_are_noticed_by_the_next_chunk_or_the_poll() 
     for (has_next_chunk, begins_epoch) in [(false, false), (false, true), (true, false), (true, true)] {
         let mut owner = Owner::start(MINUTE);
         let plan = owner.stream().output.plan().unwrap();
-        let compaction = Compaction { bytes_max: u64::MAX, chunks_min: 2 };
-        assert_eq!(compact(&plan, owner.chain().store(), compaction).unwrap().len(), 1);
+        let mut merges = 0;
+        compact(&plan, owner.chain().store(), u64::MAX, &mut |_| merges += 1).unwrap();
+        assert_eq!(merges, 1);
         if begins_epoch {
             assert!(owner.chain().begin_epoch(Vec::new(), &owner.world.time.clock()).unwrap());
         }

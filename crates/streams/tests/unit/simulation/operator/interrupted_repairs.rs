@@ -1,7 +1,7 @@
 //! A table has lost a manifest between two others, and a request of `accept-loss` fails.
 
 use host::locked;
-use sealer::{Compaction, Loss, compact};
+use sealer::{Loss, compact};
 
 use super::Operator;
 use crate::AcceptLoss;
@@ -78,7 +78,7 @@ fn compaction_does_not_hide_the_gap_of_an_interrupted_repair() {
 
     let (plan, table, _) =
         operator.owner.machine.streams.find("orders").unwrap().output.plan_store_and_log().unwrap();
-    let refusal = compact(&plan, &table, Compaction { bytes_max: u64::MAX, chunks_min: 2 }).unwrap_err();
+    let refusal = compact(&plan, &table, u64::MAX, &mut drop).unwrap_err();
     assert!(refusal.to_string().contains("accept-loss"), "{refusal}");
 
     assert!(operator.follow_conditions());
