@@ -21,12 +21,12 @@ use object_store::{
 };
 use url::Url;
 
+use crate::connection_settings::ConnectionSettings;
 use crate::error::Error;
 use crate::failure_kind::{FailureKind, is_outage};
 use crate::operation::Operation;
 use crate::outage_retry::OutageRetry;
 use crate::place::{Created, Dated, Place};
-use crate::reach::Reach;
 use crate::shared_runtime::SharedRuntime;
 use crate::throttling::Throttling;
 use crate::timeouts::{DEFAULT_TIMEOUT, Outcome, Timeouts};
@@ -69,7 +69,7 @@ impl RemotePlace {
     pub(crate) fn open(
         url: &Url,
         settings: &Settings,
-        reach: &Reach,
+        connection: &ConnectionSettings,
         outage_retry: OutageRetry,
     ) -> Result<RemotePlace, Error> {
         let mut redacted = url.clone();
@@ -88,17 +88,18 @@ impl RemotePlace {
 
         let options = BucketOptions {
             read_timeout: None,
-            endpoint: reach.endpoint.clone(),
+            endpoint: connection.endpoint.clone(),
             retry: RetryConfig {
                 max_retries: CLIENT_RETRIES_MAX,
                 retry_timeout: CLIENT_RETRY_TIMEOUT,
                 ..RetryConfig::default()
             },
-            connector: BucketConnector::from_pem_files(&reach.ca_files).map_err(|reason| invalid(&reason))?,
+            connector: BucketConnector::from_pem_files(&connection.ca_files)
+                .map_err(|reason| invalid(&reason))?,
         };
         let store = settings.open(url.scheme(), bucket, options);
         let place = RemotePlace::of(store.map_err(|error| invalid(&error.to_string()))?, url)?;
-        let timeouts = Timeouts::new(reach.answer_max.unwrap_or(DEFAULT_TIMEOUT));
+        let timeouts = Timeouts::new(connection.answer_max.unwrap_or(DEFAULT_TIMEOUT));
         Ok(RemotePlace { scheme: Some(url.scheme().to_owned()), timeouts, outage_retry, ..place })
     }
 

@@ -15,6 +15,7 @@ use host::{Clock, Disk};
 use object_store::ObjectStore;
 use url::Url;
 
+use crate::connection_settings::ConnectionSettings;
 use crate::disk_place::DiskPlace;
 use crate::epoch::Epoch;
 use crate::error::Error;
@@ -24,7 +25,6 @@ use crate::manifest::{
 };
 use crate::outage_retry::{Insisting, OutageRetry};
 use crate::place::{Copies, Created, EmptyPlace, Place, ReadBack};
-use crate::reach::Reach;
 use crate::remote_place::RemotePlace;
 
 /// The number of concurrent writers in a check, and of their clients. Some bugs only show with several connections.
@@ -42,7 +42,7 @@ const PROBE_BYTES: usize = 192 << 10;
 pub struct Store {
     url: Arc<str>,
     /// The connection options, for reopening the store by its URL. `None` if the caller supplied the backend.
-    reach: Option<Reach>,
+    connection: Option<ConnectionSettings>,
     place: Arc<dyn Place>,
     copies: Option<Arc<dyn Copies>>,
     read_back: Option<Arc<dyn ReadBack>>,
@@ -67,7 +67,7 @@ impl Store {
     /// # Errors
     /// [`Error::Plan`] when it is none of these; [`Error::Store`].
     pub fn open(url: &str) -> Result<Store, Error> {
-        Store::open_by(url, &Reach::default())
+        Store::open_by(url, &ConnectionSettings::default())
     }
 
     /// Opens the store at a URL, and overrides the environment's endpoint, for example with another node of a cluster.
@@ -75,18 +75,25 @@ impl Store {
     /// # Errors
     /// Those of [`Store::open`]. A directory has no endpoints.
     pub fn open_at(url: &str, endpoint: Option<&str>) -> Result<Store, Error> {
-        Store::open_by(url, &Reach { endpoint: endpoint.map(str::to_owned), ..Reach::default() })
+        Store::open_by(
+            url,
+            &ConnectionSettings { endpoint: endpoint.map(str::to_owned), ..ConnectionSettings::default() },
+        )
     }
 
     /// Opens the store at a URL with the given endpoint and certificates.
     ///
     /// # Errors
     /// Those of [`Store::open`]; [`Error::Plan`] also for a certificate file that cannot be used.
-    pub fn open_by(url: &str, reach: &Reach) -> Result<Store, Error> {
-        Store::open_with_retry(url, reach, OutageRetry::default())
+    pub fn open_by(url: &str, connection: &ConnectionSettings) -> Result<Store, Error> {
+        Store::open_with_retry(url, connection, OutageRetry::default())
     }
 
-    fn open_with_retry(url: &str, reach: &Reach, outage_retry: OutageRetry) -> Result<Store, Error> {
+    fn open_with_retry(
+        url: &str,
+        connection: &ConnectionSettings,
+        outage_retry: OutageRetry,
+    ) -> Result<Store, Error> {
         let parsed = Url::parse(url).map_err(|error| {
             Error::plan(
                 "store",
@@ -94,7 +101,7 @@ impl Store {
             )
         })?;
         let place: Arc<dyn Place> = if parsed.scheme() == "file" {
-            if reach.endpoint.is_some() {
+            if connection.endpoint.is_some() {
                 return Err(Error::plan("store", format!("{url}: a directory has no endpoints")));
             }
             let path = parsed.to_file_path();
@@ -102,9 +109,14 @@ impl Store {
             let failed = |error: io::Error| Error::Store { what: error.to_string(), is_transient: false };
             Arc::new(DiskPlace::new(Disk::open(&path).map_err(failed)?))
         } else {
-            Arc::new(RemotePlace::open(&parsed, &Settings::from_environment(), reach, outage_retry.clone())?)
+            Arc::new(RemotePlace::open(
+                &parsed,
+                &Settings::from_environment(),
+                connection,
+                outage_retry.clone(),
+            )?)
         };
-        Ok(Store { reach: Some(reach.clone()), outage_retry, ..Store::of(url, place) })
+        Ok(Store { connection: Some(connection.clone()), outage_retry, ..Store::of(url, place) })
     }
 
     /// Opens the store at a URL for reading. A directory that does not exist is not created, and counts as
@@ -131,7 +143,7 @@ impl Store {
     pub fn of(url: &str, place: Arc<dyn Place>) -> Store {
         Store {
             url: url.trim_end_matches('/').into(),
-            reach: None,
+            connection: None,
             place,
             copies: None,
             read_back: None,
@@ -173,9 +185,9 @@ impl Store {
     /// Those of [`Store::open`].
     #[doc(alias = "timeout")]
     pub fn with_patience(&self, answer_max: Duration) -> Result<Store, Error> {
-        let Some(reach) = self.reach.clone() else { return Ok(self.clone()) };
-        let reach = Reach { answer_max: Some(answer_max), ..reach };
-        Store::open_with_retry(&self.url, &reach, self.outage_retry.clone())
+        let Some(connection) = self.connection.clone() else { return Ok(self.clone()) };
+        let connection = ConnectionSettings { answer_max: Some(answer_max), ..connection };
+        Store::open_with_retry(&self.url, &connection, self.outage_retry.clone())
     }
 
     /// Makes requests retry through a short outage while the guard lives, also in the stores derived from this one. It
@@ -364,7 +376,8 @@ impl Store {
         let mut clients: Vec<Store> = [self].into_iter().chain(others).cloned().collect();
         while clients.len() < CLIENTS {
             // If the store cannot be opened again, the writers share a client.
-            let reopened = self.reach.as_ref().and_then(|reach| Store::open_by(&self.url, reach).ok());
+            let reopened =
+                self.connection.as_ref().and_then(|connection| Store::open_by(&self.url, connection).ok());
             clients.push(reopened.unwrap_or_else(|| self.clone()));
         }
 

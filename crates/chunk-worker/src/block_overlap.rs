@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::collections::HashSet;
 
 use chunk_store::{Manifest, ManifestChain};
-use data_manager::Hold;
+use data_manager::DataManagerImpl;
 use data_manager::data_chunk::{BlockRange, ChunkId};
 
 use crate::sealed_chunk::id_of;
@@ -16,8 +16,8 @@ pub(crate) fn overlaps(chunk: &Manifest, blocks: &BlockRange) -> bool {
 }
 
 /// Returns whether the data manager has a manifest's chunk ready.
-pub(crate) fn is_local(hold: &Hold, chunk: &Manifest) -> bool {
-    id_of(&chunk.chunk).is_some_and(|id| hold.get_chunk(id).is_some())
+pub(crate) fn is_local(manager: &DataManagerImpl, chunk: &Manifest) -> bool {
+    id_of(&chunk.chunk).is_some_and(|id| manager.get_chunk(id).is_some())
 }
 
 /// Returns the live chunks that overlap these blocks.

@@ -1,13 +1,13 @@
 //! `DownloadWaiter`: lets a command wait for the downloads that it has requested, and reports their progress.
 //!
-//! The data manager (`Hold`) downloads and retries in the background, possibly forever, so the waiter decides when to
+//! The data manager downloads and retries in the background, possibly forever, so the waiter decides when to
 //! stop. Each chunk is *pending*, *ready* (downloaded), or *given up*: no longer waited for, although the data
 //! manager may keep retrying it.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
 
-use data_manager::Hold;
+use data_manager::DataManagerImpl;
 use data_manager::data_chunk::{ChunkId, hex_id};
 use data_manager::event::{Event, Watch};
 use data_manager::status::ChunkState;
@@ -61,7 +61,7 @@ pub enum WaitOutcome {
 /// Waits for the downloads of a set of chunks. Create it before requesting the chunks, so that no event is missed.
 #[derive(Debug)]
 pub struct DownloadWaiter<'a> {
-    hold: &'a Hold,
+    manager: &'a DataManagerImpl,
     watch: Watch,
     /// The size of each wanted chunk, if it is known.
     sizes: HashMap<ChunkId, Option<u64>>,
@@ -81,11 +81,11 @@ pub struct DownloadWaiter<'a> {
 
 impl<'a> DownloadWaiter<'a> {
     /// Creates a waiter, which receives the data manager's events from now on.
-    pub fn new(hold: &'a Hold, wanted: WantedChunks) -> DownloadWaiter<'a> {
+    pub fn new(manager: &'a DataManagerImpl, wanted: WantedChunks) -> DownloadWaiter<'a> {
         let now = Instant::now();
         DownloadWaiter {
-            hold,
-            watch: hold.watch(),
+            manager,
+            watch: manager.watch(),
             tracker: DownloadTracker::new(wanted.chunks.keys().copied(), wanted.retry_limit),
             sizes: wanted.chunks,
             pause_tracker: PauseTracker::default(),
@@ -112,7 +112,7 @@ impl<'a> DownloadWaiter<'a> {
                 },
                 _ = ticks.tick() => self.tick(listener),
             }
-            if let Some(stuck) = self.pause_tracker.stuck(self.hold) {
+            if let Some(stuck) = self.pause_tracker.stuck(self.manager) {
                 return WaitOutcome::Stuck(stuck);
             }
         }
@@ -124,13 +124,13 @@ impl<'a> DownloadWaiter<'a> {
             Event::Ready(id) => self.check_chunk(id, listener),
             Event::Started(id) => listener.notice(Notice::Step(id, "started")),
             Event::Failed { id, reason, next_try } if self.tracker.is_wanted(&id) => {
-                let attempts = self.hold.status(id).map_or(0, |status| status.attempts);
+                let attempts = self.manager.status(id).map_or(0, |status| status.attempts);
                 self.handle_failure(id, attempts, &reason, next_try, listener);
             }
             Event::Quarantined { id, reason } => self.handle_corruption(id, &reason, listener),
             Event::Lagged(_) => {
                 self.has_missed_events = true;
-                self.pause_tracker.refresh(self.hold);
+                self.pause_tracker.refresh(self.manager);
             }
             other => self.pause_tracker.handle_event(other, listener),
         }
@@ -156,7 +156,7 @@ impl<'a> DownloadWaiter<'a> {
     /// Handles a chunk that was quarantined as corrupt. It may already have counted as ready.
     fn handle_corruption(&mut self, id: ChunkId, reason: &str, listener: &mut impl Listener) {
         self.tracker.record_corruption(id);
-        let is_fetched_again = self.hold.status(id).is_some_and(|status| status.is_wanted);
+        let is_fetched_again = self.manager.status(id).is_some_and(|status| status.is_wanted);
         if !is_fetched_again {
             self.tracker.record_failure(id, 0, reason, None);
         }
@@ -177,7 +177,7 @@ impl<'a> DownloadWaiter<'a> {
     }
 
     fn check_chunk(&mut self, id: ChunkId, listener: &mut impl Listener) {
-        let Some(status) = self.hold.status(id).filter(|_| self.tracker.is_wanted(&id)) else { return };
+        let Some(status) = self.manager.status(id).filter(|_| self.tracker.is_wanted(&id)) else { return };
         match status.state {
             ChunkState::Ready if !self.tracker.is_ready(&id) => {
                 self.tracker.record_ready(id, status.bytes_done);
@@ -192,9 +192,9 @@ impl<'a> DownloadWaiter<'a> {
     }
 
     fn tick(&mut self, listener: &mut impl Listener) {
-        let fetched_bytes = self.hold.totals().fetched_bytes;
+        let fetched_bytes = self.manager.totals().fetched_bytes;
         self.report_progress(fetched_bytes, listener);
-        self.pause_tracker.report_source_backoffs(self.hold, listener);
+        self.pause_tracker.report_source_backoffs(self.manager, listener);
         let now = Instant::now();
         if self.has_missed_events && now >= self.next_full_check_at {
             self.check_all(listener);
@@ -215,7 +215,7 @@ impl<'a> DownloadWaiter<'a> {
         }
         let pending: Vec<ChunkId> = self.tracker.pending.iter().copied().collect();
         for id in pending {
-            let Some(status) = self.hold.status(id).filter(|status| status.state == ChunkState::Failed)
+            let Some(status) = self.manager.status(id).filter(|status| status.state == ChunkState::Failed)
             else {
                 continue;
             };
@@ -229,7 +229,7 @@ impl<'a> DownloadWaiter<'a> {
     }
 
     fn report_progress(&self, bytes_fetched: u64, listener: &mut impl Listener) {
-        let in_flight = self.hold.progress();
+        let in_flight = self.manager.progress();
         let requested = in_flight.iter().filter(|chunk| self.tracker.is_wanted(&chunk.id));
         let bytes_staged: u64 = requested.map(|chunk| chunk.bytes_done).sum();
         let overall = OverallProgress {

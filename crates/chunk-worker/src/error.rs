@@ -13,7 +13,7 @@ pub enum Error {
     Store(#[from] chunk_store::Error),
     /// The data manager rejected a request.
     #[error(transparent)]
-    Hold(#[from] data_manager::Error),
+    DataManagerImpl(#[from] data_manager::Error),
     /// The log failed.
     #[error(transparent)]
     Log(#[from] rtrans::Error),

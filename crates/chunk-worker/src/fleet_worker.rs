@@ -1,7 +1,7 @@
 //! `FleetWorker`: the loop of one worker in a *fleet*, a group of machines that divide a store's chunks among them.
 //!
 //! A *planner* publishes numbered *plans* in the store, which assign each worker its *share* of the chunks. The
-//! worker downloads its share into the data manager (`Hold`), evicts the other chunks, and reports its local chunks
+//! worker downloads its share into the data manager, evicts the other chunks, and reports its local chunks
 //! in heartbeats. A chunk is *dead* once its store has replaced or dropped it.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chunk_store::Store;
-use data_manager::Hold;
+use data_manager::DataManagerImpl;
 use data_manager::data_chunk::ChunkId;
 use fleet::{FleetHealth, FleetStore, Heartbeat, Plan, PlannedWorker, Ranges, Share, WorkerState};
 use host::Clock;
@@ -53,7 +53,7 @@ type OpenStore = Box<dyn Fn(&str) -> Result<Store, chunk_store::Error> + Send>;
 
 /// Keeps a data manager in sync with the plans of a fleet.
 pub struct FleetWorker {
-    hold: Hold,
+    manager: DataManagerImpl,
     fleet_store: FleetStore,
     config: WorkerConfig,
     open: OpenStore,
@@ -120,13 +120,13 @@ impl std::fmt::Debug for FleetWorker {
 impl FleetWorker {
     /// Creates a worker, without sending any request. `open` opens the stores of a plan by URL.
     pub fn new(
-        hold: &Hold,
+        manager: &DataManagerImpl,
         fleet_store: FleetStore,
         config: WorkerConfig,
         open: impl Fn(&str) -> Result<Store, chunk_store::Error> + Send + 'static,
     ) -> FleetWorker {
         FleetWorker {
-            hold: hold.clone(),
+            manager: manager.clone(),
             fleet_store,
             config,
             open: Box::new(open),
@@ -306,7 +306,7 @@ impl FleetWorker {
     /// as orphans. Sends no request if all such chunks are already known to be orphans.
     fn identify_local_chunks(&mut self) -> Result<(), Error> {
         let mut orphans: HashSet<ChunkId> =
-            self.hold.statuses().into_iter().map(|status| status.id).collect();
+            self.manager.statuses().into_iter().map(|status| status.id).collect();
         self.remove_cached_chunks(&mut orphans);
         if !orphans.is_subset(&self.orphans) {
             self.stores.values_mut().try_for_each(|store| store.find(&orphans))?;
@@ -332,15 +332,15 @@ impl FleetWorker {
             let Some((id, manifest)) = store.get(key.number) else { continue };
             let id = *id;
             progress.chunks += 1;
-            if self.hold.get_chunk(id).is_none() {
+            if self.manager.get_chunk(id).is_none() {
                 progress.chunks_missing += 1;
-                let status = self.hold.status(id);
+                let status = self.manager.status(id);
                 if status.as_ref().is_some_and(|status| status.attempts >= ATTEMPTS_MAX) {
                     failing.entry(store.url().to_owned()).or_default().push(key.number);
                 }
                 // A chunk that awaits its deletion is not wanted. Requesting it cancels the deletion.
                 if status.is_none_or(|status| !status.is_wanted) && !self.is_deferred(key) {
-                    self.hold.download_chunk(descriptor(store.url(), manifest)?)?;
+                    self.manager.download_chunk(descriptor(store.url(), manifest)?)?;
                 }
             }
         }
@@ -384,7 +384,7 @@ impl FleetWorker {
         let mut evictions = HashMap::new();
         for store in self.stores.values_mut() {
             store.retain(|id| {
-                let is_local = || self.hold.status(id).is_some();
+                let is_local = || self.manager.status(id).is_some();
                 let is_wanted = wanted.contains(&id);
                 let is_evicted = !is_wanted && is_local();
                 if is_evicted {
@@ -399,7 +399,7 @@ impl FleetWorker {
         let tracked_datasets: Vec<_> =
             self.stores.values().filter_map(ManifestCache::tracked_dataset).collect();
         let is_dead = |id: &&ChunkId| {
-            self.hold.status(**id).is_some_and(|status| tracked_datasets.contains(&status.dataset_id))
+            self.manager.status(**id).is_some_and(|status| tracked_datasets.contains(&status.dataset_id))
         };
         evictions.extend(self.orphans.iter().filter(is_dead).chain(&replaced).map(|id| (*id, now)));
         self.evictions = evictions;
@@ -410,7 +410,7 @@ impl FleetWorker {
         self.evictions.retain(|id, evict_at| {
             let is_kept = *evict_at > now;
             if !is_kept {
-                self.hold.delete_chunk(*id);
+                self.manager.delete_chunk(*id);
             }
             is_kept
         });
@@ -451,7 +451,7 @@ impl FleetWorker {
             unix_time: since_epoch.as_secs(),
             plan: self.plan.number,
             holds,
-            stored: self.hold.data_dirs().iter().map(|dir| dir.ready_bytes + dir.staged_bytes).sum(),
+            stored: self.manager.data_dirs().iter().map(|dir| dir.ready_bytes + dir.staged_bytes).sum(),
             free: Some(self.free_bytes()),
             conditions,
             halted_by,
@@ -467,7 +467,7 @@ impl FleetWorker {
 
     /// Returns the code of the condition that stops all downloads, if every data directory is paused.
     fn halted_by(&self) -> Option<&'static str> {
-        let dirs = self.hold.data_dirs();
+        let dirs = self.manager.data_dirs();
         let is_halted = !dirs.is_empty() && dirs.iter().all(|dir| dir.paused.is_some());
         let has_failed = dirs.iter().any(|dir| dir.until_restart);
         is_halted.then_some(if has_failed { "disk_failed" } else { "disk_full" })
@@ -475,7 +475,7 @@ impl FleetWorker {
 
     /// Returns the disk space that is still available for chunks.
     fn free_bytes(&self) -> u64 {
-        let dirs = self.hold.data_dirs().into_iter().filter(|dir| dir.paused.is_none());
+        let dirs = self.manager.data_dirs().into_iter().filter(|dir| dir.paused.is_none());
         dirs.fold(0, |sum, dir| sum.saturating_add(dir.free_bytes.saturating_sub(dir.kept_free_bytes)))
     }
 
@@ -526,7 +526,7 @@ impl FleetWorker {
         let local_numbers = |store: &ManifestCache| {
             store
                 .iter()
-                .filter(|(_, id)| self.hold.get_chunk(*id).is_some())
+                .filter(|(_, id)| self.manager.get_chunk(*id).is_some())
                 .map(|(number, _)| number)
                 .collect()
         };

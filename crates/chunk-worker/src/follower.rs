@@ -1,4 +1,4 @@
-//! `Follower`: mirrors a store into a data manager (`Hold`), so that queries can read its chunks from local disk.
+//! `Follower`: mirrors a store into a data manager, so that queries can read its chunks from local disk.
 //!
 //! In each *round*, the follower polls the store's manifests, requests the new chunks, and deletes the chunks that
 //! they replace. A chunk is *live* until the store replaces or expires it, and *local* once it is downloaded. A
@@ -11,7 +11,7 @@ use std::time::Duration;
 use chunk_store::{Manifest, ManifestChain, Origin, missing_dir};
 use data_manager::data_chunk::{BlockRange, ChunkId, hex_id};
 use data_manager::event::{Event, Watch};
-use data_manager::{ChunkRef, Hold};
+use data_manager::{ChunkRef, DataManagerImpl};
 use tokio::time::{Instant, sleep};
 
 use crate::block_overlap::{is_local, live_chunks_in, outermost, overlaps};
@@ -56,7 +56,7 @@ pub struct FollowerConfig {
 /// Keeps a data manager in sync with the live chunks of a store.
 #[derive(Debug)]
 pub struct Follower<'a> {
-    hold: &'a Hold,
+    manager: &'a DataManagerImpl,
     config: FollowerConfig,
     /// The store's manifests. `None` before the store is opened, and while a blocking task uses them.
     chain: Option<ManifestChain>,
@@ -113,7 +113,7 @@ impl<'a> Follower<'a> {
     /// Creates a follower. Pass `chain` if the store is already open. With a [`RetentionGuard`], the log keeps its
     /// records until their chunks are local.
     pub fn new(
-        hold: &'a Hold,
+        manager: &'a DataManagerImpl,
         config: FollowerConfig,
         chain: Option<ManifestChain>,
         retention_guard: Option<RetentionGuard>,
@@ -121,10 +121,10 @@ impl<'a> Follower<'a> {
         let store = config.store.trim_end_matches('/').to_string();
         let now = Instant::now();
         Follower {
-            hold,
+            manager,
             config: FollowerConfig { store, ..config },
             chain,
-            watch: hold.watch(),
+            watch: manager.watch(),
             pause_tracker: PauseTracker::default(),
             rounds_stuck: 0,
             overall: OverallProgress { bytes_all: Some(0), ..OverallProgress::default() },
@@ -163,7 +163,7 @@ impl<'a> Follower<'a> {
         loop {
             self.round(listener).await?;
             if self.config.is_continuous {
-                self.presence_checker.start_if_due(self.hold)?;
+                self.presence_checker.start_if_due(self.manager)?;
             }
 
             let is_done = !self.config.is_continuous && self.pending.is_empty();
@@ -186,7 +186,7 @@ impl<'a> Follower<'a> {
             loop {
                 tokio::select! {
                     () = &mut next_poll => break,
-                    lost_chunks = self.presence_checker.wait_for_lost(self.hold) => self.lost_chunks.extend(lost_chunks),
+                    lost_chunks = self.presence_checker.wait_for_lost(self.manager) => self.lost_chunks.extend(lost_chunks),
                     event = self.watch.next() => self.handle_event(event.ok_or(Error::Closed)?, listener)?,
                 }
                 if !self.config.is_continuous && self.pending.is_empty() {
@@ -217,7 +217,7 @@ impl<'a> Follower<'a> {
         let deleted = async {
             for id in self.deleted.drain(..) {
                 // The chunk stays hidden, whatever happens to its files.
-                let _stays_hidden = self.hold.gone(id).await;
+                let _stays_hidden = self.manager.gone(id).await;
             }
         };
         let _timed_out = tokio::time::timeout(DELETION_TIMEOUT, deleted).await;
@@ -248,7 +248,7 @@ impl<'a> Follower<'a> {
 
     /// Fails if no download could continue for several rounds. A continuous follower waits for disk space instead.
     fn ensure_not_stuck(&mut self) -> Result<(), Error> {
-        let stuck = self.pause_tracker.stuck(self.hold);
+        let stuck = self.pause_tracker.stuck(self.manager);
         self.rounds_stuck = if stuck.is_some() { self.rounds_stuck.saturating_add(1) } else { 0 };
         match stuck {
             Some(stuck) if self.rounds_stuck >= ROUNDS_STUCK_MAX && !self.config.is_continuous => {
@@ -259,16 +259,16 @@ impl<'a> Follower<'a> {
     }
 
     fn report_progress(&mut self, elapsed: Duration, listener: &mut impl Listener) {
-        self.pause_tracker.report_source_backoffs(self.hold, listener);
+        self.pause_tracker.report_source_backoffs(self.manager, listener);
         if self.pending.is_empty() {
             return;
         }
-        let in_flight = self.hold.progress();
+        let in_flight = self.manager.progress();
         let requested = in_flight.iter().filter(|chunk| self.pending.contains_key(&chunk.id));
         let bytes_staged: u64 = requested.map(|chunk| chunk.bytes_done).sum();
         let overall = OverallProgress {
             bytes_done: self.overall.bytes_done.saturating_add(bytes_staged),
-            bytes_fetched: self.hold.totals().fetched_bytes,
+            bytes_fetched: self.manager.totals().fetched_bytes,
             ..self.overall
         };
         listener.progress(elapsed, &overall, &in_flight);
@@ -330,7 +330,7 @@ impl<'a> Follower<'a> {
 
                 // Verify the chunks that are already local, because the log may drop records that these chunks have.
                 let ids = manifests.iter().filter_map(|manifest| id_of(&manifest.chunk)).collect();
-                verify_chunks_async(self.hold, ids).await?;
+                verify_chunks_async(self.manager, ids).await?;
                 self.request_chunks(manifests).and_then(|()| self.reconcile())
             }
             Err(error) => self.tolerate_transient(error.into(), listener),
@@ -355,14 +355,15 @@ impl<'a> Follower<'a> {
     fn request_chunks(&mut self, manifests: Vec<Manifest>) -> Result<(), Error> {
         if let Some(first_manifest) = manifests.first().filter(|_| self.sequence == 0) {
             let dataset = dataset(&first_manifest.dataset)?;
-            let local_chunks = self.hold.statuses().into_iter().filter(|status| status.dataset_id == dataset);
+            let local_chunks =
+                self.manager.statuses().into_iter().filter(|status| status.dataset_id == dataset);
             self.orphans = local_chunks.map(|status| (status.id, status.block_range)).collect();
         }
 
         for manifest in manifests {
             self.sequence = self.sequence.max(manifest.sequence);
             self.last_sealed_record = self.last_sealed_record.max(manifest.last_transid);
-            self.hold.note_dataset(&manifest.dataset);
+            self.manager.note_dataset(&manifest.dataset);
             // This applies even if the new chunk is itself replaced: the follower may have missed several compactions.
             for replaced_id in replaced_by(&manifest) {
                 self.note_replaced(replaced_id);
@@ -375,7 +376,7 @@ impl<'a> Follower<'a> {
                 continue;
             }
             self.replaced.remove(&id);
-            self.hold.download_chunk(descriptor(&self.config.store, &manifest)?)?;
+            self.manager.download_chunk(descriptor(&self.config.store, &manifest)?)?;
             self.overall.chunks_all += 1;
             self.overall.bytes_all =
                 self.overall.bytes_all.map(|bytes| bytes.saturating_add(manifest.bytes()));
@@ -402,7 +403,7 @@ impl<'a> Follower<'a> {
         // If a pin (a type override) is rolled back, the chunks that its rewrite replaced become live again.
         let is_revived = |id: ChunkId| {
             self.replaced.contains_key(&id)
-                || (self.hold.status(id).is_none() && !self.given_up.contains_key(&id))
+                || (self.manager.status(id).is_none() && !self.given_up.contains_key(&id))
         };
         let revived = live.iter().filter(|chunk| {
             id_of(&chunk.chunk).is_some_and(|id| !self.pending.contains_key(&id) && is_revived(id))
@@ -412,7 +413,7 @@ impl<'a> Follower<'a> {
         let live: HashSet<ChunkId> = live.into_iter().filter_map(|chunk| id_of(&chunk.chunk)).collect();
         self.reconciled_epoch = Some(chain.epoch());
         self.orphans.clear();
-        for status in self.hold.statuses() {
+        for status in self.manager.statuses() {
             if status.dataset_id == dataset && !live.contains(&status.id) {
                 self.note_replaced(status.id);
             }
@@ -428,7 +429,7 @@ impl<'a> Follower<'a> {
                 self.overall.bytes_all.map(|bytes| bytes.saturating_sub(manifest.bytes()));
             self.overall.chunks_given_up = self.given_up.len();
         }
-        if let Some(status) = self.hold.status(id) {
+        if let Some(status) = self.manager.status(id) {
             self.replaced.insert(id, status.block_range);
         }
     }
@@ -439,19 +440,19 @@ impl<'a> Follower<'a> {
     /// - The follower wants at least one live chunk that overlaps it, and none of those is local yet.
     fn remove_replaced(&mut self) {
         let Some(chain) = &self.chain else { return };
-        let hold = self.hold;
+        let manager = self.manager;
         let ready_chunks =
-            self.replaced.keys().filter_map(|id| Some((hold.get_chunk(*id)?.block_range(), *id)));
+            self.replaced.keys().filter_map(|id| Some((manager.get_chunk(*id)?.block_range(), *id)));
         let outermost_ids = outermost(ready_chunks.collect());
         let is_wanted = |live: &&Manifest| overlaps(live, &self.config.blocks);
         let is_obsolete = |id: &ChunkId, blocks: &mut BlockRange| {
             let mut live_chunks = live_chunks_in(chain, blocks).filter(is_wanted).peekable();
             !outermost_ids.contains(id)
                 || live_chunks.peek().is_none()
-                || live_chunks.any(|live| is_local(hold, live))
+                || live_chunks.any(|live| is_local(manager, live))
         };
         for (id, _) in self.replaced.extract_if(is_obsolete) {
-            hold.delete_chunk(id);
+            manager.delete_chunk(id);
             if !self.config.is_continuous {
                 self.deleted.push(id);
             }
@@ -461,14 +462,14 @@ impl<'a> Follower<'a> {
     /// Deletes the orphans that overlap a local live chunk, because readers would get those blocks twice.
     fn remove_orphans(&mut self, listener: &mut impl Listener) {
         let Some(chain) = &self.chain else { return };
-        let hold = self.hold;
+        let manager = self.manager;
         let is_superseded = |_: &ChunkId, blocks: &mut BlockRange| {
-            live_chunks_in(chain, blocks).any(|live| is_local(hold, live))
+            live_chunks_in(chain, blocks).any(|live| is_local(manager, live))
         };
         for (id, _) in self.orphans.extract_if(is_superseded) {
             let what = format!("chunk {} is removed: the store has other chunks for its blocks", hex_id(&id));
             listener.notice(Notice::Note(what));
-            hold.delete_chunk(id);
+            manager.delete_chunk(id);
             if !self.config.is_continuous {
                 self.deleted.push(id);
             }
@@ -518,7 +519,7 @@ impl<'a> Follower<'a> {
                 Ok(())
             }
             Event::Lagged(_) => {
-                self.pause_tracker.refresh(self.hold);
+                self.pause_tracker.refresh(self.manager);
                 self.collect_arrivals(listener)
             }
             event => {
@@ -530,7 +531,7 @@ impl<'a> Follower<'a> {
 
     /// Handles the pending chunks that have become ready without a received event, in manifest order.
     fn collect_arrivals(&mut self, listener: &mut impl Listener) -> Result<(), Error> {
-        let arrivals = self.pending.iter().filter(|(id, _)| self.hold.get_chunk(**id).is_some());
+        let arrivals = self.pending.iter().filter(|(id, _)| self.manager.get_chunk(**id).is_some());
         let mut arrivals: Vec<(u64, ChunkId)> =
             arrivals.map(|(id, manifest)| (manifest.sequence, *id)).collect();
         arrivals.sort_unstable();
@@ -539,7 +540,7 @@ impl<'a> Follower<'a> {
 
     /// Reports a downloaded chunk, and deletes the chunks that it replaces.
     fn handle_arrival(&mut self, id: ChunkId, listener: &mut impl Listener) -> Result<(), Error> {
-        let Some(pin): Option<ChunkRef> = self.hold.get_chunk(id) else { return Ok(()) };
+        let Some(pin): Option<ChunkRef> = self.manager.get_chunk(id) else { return Ok(()) };
         let Some(manifest) = self.pending.remove(&id) else { return Ok(()) };
         self.overall.chunks_ready += 1;
         self.overall.bytes_done = self.overall.bytes_done.saturating_add(manifest.bytes());

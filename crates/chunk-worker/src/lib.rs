@@ -1,4 +1,4 @@
-//! The chunk worker: long-running tasks that keep a data manager (`Hold`) supplied with chunks. The tasks print
+//! The chunk worker: long-running tasks that keep a data manager supplied with chunks. The tasks print
 //! nothing themselves, so that both commands and the server can run them.
 //!
 //! | Where | What |

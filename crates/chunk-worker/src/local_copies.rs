@@ -4,7 +4,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use chunk_store::{Copies, Manifest};
-use data_manager::Hold;
+use data_manager::DataManagerImpl;
 use host::Disk;
 
 use crate::sealed_chunk::id_of;
@@ -12,7 +12,7 @@ use crate::sealed_chunk::id_of;
 /// Makes a [`chunk_store::Store`] read chunk files from a data manager that has them. See
 /// [`Store::with_copies`](chunk_store::Store::with_copies).
 #[derive(Clone, Debug)]
-pub struct LocalCopies(pub Hold);
+pub struct LocalCopies(pub DataManagerImpl);
 
 impl Copies for LocalCopies {
     fn find(&self, chunk: &Manifest, file: &str, bytes_max: u64) -> Option<Bytes> {

@@ -1,6 +1,6 @@
 //! `PauseTracker`: tells a task that waits for downloads why they have stopped, so that it can inform the user or fail.
 //!
-//! The data manager (`Hold`) stops downloads in two ways. It *backs off* from a failing source (a server or bucket),
+//! The data manager stops downloads in two ways. It *backs off* from a failing source (a server or bucket),
 //! and it *pauses* a data directory whose disk is full or has failed. A task is *stuck* if all directories are
 //! paused.
 
@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use data_manager::Hold;
+use data_manager::DataManagerImpl;
 use data_manager::event::Event;
 use quantity::show_duration;
 
@@ -62,23 +62,23 @@ impl PauseTracker {
     }
 
     /// Reads the state of every data directory from the data manager, after events were missed.
-    pub(crate) fn refresh(&mut self, hold: &Hold) {
-        let dirs = hold.data_dirs().into_iter();
+    pub(crate) fn refresh(&mut self, manager: &DataManagerImpl) {
+        let dirs = manager.data_dirs().into_iter();
         self.paused_dirs = dirs
             .filter_map(|dir| Some((dir.path, StuckReason::new(dir.paused?, dir.until_restart))))
             .collect();
     }
 
     /// Returns why no download can continue, if every data directory is paused and no download is in progress.
-    pub(crate) fn stuck(&self, hold: &Hold) -> Option<StuckReason> {
-        let is_stuck = hold.totals().staging == 0 && self.paused_dirs.len() >= hold.data_dirs().len();
+    pub(crate) fn stuck(&self, manager: &DataManagerImpl) -> Option<StuckReason> {
+        let is_stuck = manager.totals().staging == 0 && self.paused_dirs.len() >= manager.data_dirs().len();
         self.paused_dirs.values().max().filter(|_| is_stuck).cloned()
     }
 
     /// Reports the sources that the data manager backs off from after repeated failures. No download fails during a
     /// backoff, so the user would otherwise get no message.
-    pub(crate) fn report_source_backoffs(&mut self, hold: &Hold, listener: &mut impl Listener) {
-        for status in hold.sources() {
+    pub(crate) fn report_source_backoffs(&mut self, manager: &DataManagerImpl, listener: &mut impl Listener) {
+        for status in manager.sources() {
             let (Some(backoff), Some(reason)) = (status.closed_for, status.last_error) else { continue };
             // Report a source again only when its backoff has doubled, and not for each further failure.
             if self
@@ -112,13 +112,13 @@ mod tests {
     #[test]
     fn the_end_of_a_pause_that_was_not_heard_is_asked_for() {
         let dir = tempfile::tempdir().unwrap();
-        let hold = Hold::open(Options::new(dir.path())).unwrap();
+        let manager = DataManagerImpl::open(Options::new(dir.path())).unwrap();
         let mut tracker = PauseTracker::default();
         let reason = "there was no room".to_string();
         let paused = Event::Paused { data_dir: dir.path().into(), reason, until_restart: false };
         tracker.handle_event(paused, &mut Deaf);
-        assert!(tracker.stuck(&hold).is_some());
-        tracker.refresh(&hold);
-        assert_eq!(tracker.stuck(&hold), None);
+        assert!(tracker.stuck(&manager).is_some());
+        tracker.refresh(&manager);
+        assert_eq!(tracker.stuck(&manager), None);
     }
 }

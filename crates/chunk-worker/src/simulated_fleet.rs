@@ -13,7 +13,7 @@ use bytes::Bytes;
 use chunk_store::{Created, Dated, FileEntry, FileKind, Manifest, ManifestChain, Place, Store};
 use data_manager::data_source::{BoxFuture, DataSource, FetchRequest, FetchResponse, SourceError};
 use data_manager::options::Options;
-use data_manager::{Hold, Parts};
+use data_manager::{DataManagerImpl, Parts};
 use fleet::{ChunkLocator, FleetStore, Heartbeat, Planner, Ranges, ReplicaRange, ReplicationRule, Timeouts};
 use host::sim::ManualClock;
 use host::{Clock, locked};
@@ -44,18 +44,18 @@ pub struct SimulatedFleet {
     /// The last heartbeat of each simulated worker.
     simulated_workers: Vec<Heartbeat>,
     /// The data manager of the real worker.
-    pub hold: Hold,
+    pub manager: DataManagerImpl,
     /// The real worker.
     pub worker: FleetWorker,
 }
 
 impl SimulatedFleet {
     /// Returns a fleet without a plan, with the given numbers of workers and chunks. The real worker keeps its chunks
-    /// in the directory `hold`.
+    /// in the directory `manager`.
     ///
     /// # Errors
     /// Those of the store and of the data manager.
-    pub fn new(hold: &std::path::Path, workers: u64, chunks: u64) -> Outcome<SimulatedFleet> {
+    pub fn new(manager: &std::path::Path, workers: u64, chunks: u64) -> Outcome<SimulatedFleet> {
         let manual_clock = ManualClock::new(UNIX_EPOCH);
         let clock = manual_clock.clock();
         let memory = Arc::new(MemoryStore {
@@ -68,7 +68,7 @@ impl SimulatedFleet {
         let capacity = 10 * (chunks + 1000);
         let parts =
             Parts { sources: vec![("same".to_owned(), Arc::new(ConstantSource))], ..Parts::default() };
-        let hold = Hold::open_with(Options::new(hold), parts)?;
+        let manager = DataManagerImpl::open_with(Options::new(manager), parts)?;
         let heartbeat = |name: String| Heartbeat {
             version: 1,
             name,
@@ -88,7 +88,7 @@ impl SimulatedFleet {
         };
         let worker_store = store.clone();
         let worker =
-            FleetWorker::new(&hold, FleetStore::new(&store), config, move |_| Ok(worker_store.clone()));
+            FleetWorker::new(&manager, FleetStore::new(&store), config, move |_| Ok(worker_store.clone()));
 
         let rules = vec![ReplicationRule { dataset: None, range: ReplicaRange::all(COPIES) }];
         let stores = std::slice::from_ref(&store);
@@ -103,7 +103,7 @@ impl SimulatedFleet {
             chain: ManifestChain::of(&store),
             planner: planner.with_poll_interval(HEARTBEAT_INTERVAL),
             simulated_workers: (1..workers).map(simulated_worker).collect(),
-            hold,
+            manager,
             worker: worker.with_clock(clock),
         };
         (0..chunks).try_for_each(|_| fleet.seal())?;
@@ -158,8 +158,8 @@ impl SimulatedFleet {
         let interval = self.worker.step_interval();
         for _ in 0..HEARTBEAT_INTERVAL.as_secs() / interval.as_secs() {
             self.worker.step(Vec::new())?;
-            for status in self.hold.statuses_unready().into_iter().filter(|status| status.is_wanted) {
-                self.hold.wait_chunk(status.id, Duration::from_mins(1))?;
+            for status in self.manager.statuses_unready().into_iter().filter(|status| status.is_wanted) {
+                self.manager.wait_chunk(status.id, Duration::from_mins(1))?;
             }
             self.clock.advance(interval);
         }

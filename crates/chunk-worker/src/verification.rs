@@ -7,7 +7,7 @@ use std::time::Duration;
 use data_manager::data_chunk::{BlockRange, ChunkId, DatasetId};
 use data_manager::status::ChunkState;
 use data_manager::verify::{Depth, Verification, Verify};
-use data_manager::{ChunkRef, Hold};
+use data_manager::{ChunkRef, DataManagerImpl};
 use host::Clock;
 
 use crate::error::Error;
@@ -22,11 +22,15 @@ const CHECK_PAUSE_FACTOR: u32 = 100;
 ///
 /// # Errors
 /// [`Error::Closed`].
-pub fn find_verified_chunk(hold: &Hold, dataset: DatasetId, block: u64) -> Result<Option<ChunkRef>, Error> {
+pub fn find_verified_chunk(
+    manager: &DataManagerImpl,
+    dataset: DatasetId,
+    block: u64,
+) -> Result<Option<ChunkRef>, Error> {
     // The loop ends, because each iteration either returns or hides a damaged chunk.
-    while let Some(chunk) = hold.find_chunk(dataset, block) {
-        verify_chunks(hold, vec![chunk.id()])?;
-        if let Some(verified) = hold.get_chunk(chunk.id()) {
+    while let Some(chunk) = manager.find_chunk(dataset, block) {
+        verify_chunks(manager, vec![chunk.id()])?;
+        if let Some(verified) = manager.get_chunk(chunk.id()) {
             return Ok(Some(verified));
         }
     }
@@ -38,34 +42,40 @@ pub fn find_verified_chunk(hold: &Hold, dataset: DatasetId, block: u64) -> Resul
 ///
 /// # Errors
 /// [`Error::Closed`].
-pub fn verify_chunks(hold: &Hold, chunks: Vec<ChunkId>) -> Result<(), Error> {
-    match start_verification(hold, chunks)? {
+pub fn verify_chunks(manager: &DataManagerImpl, chunks: Vec<ChunkId>) -> Result<(), Error> {
+    match start_verification(manager, chunks)? {
         Some(verification) => verification.wait().map(drop).ok_or(Error::Closed),
         None => Ok(()),
     }
 }
 
 /// The asynchronous version of [`verify_chunks`].
-pub(crate) async fn verify_chunks_async(hold: &Hold, chunks: Vec<ChunkId>) -> Result<(), Error> {
-    match start_verification(hold, chunks)? {
+pub(crate) async fn verify_chunks_async(
+    manager: &DataManagerImpl,
+    chunks: Vec<ChunkId>,
+) -> Result<(), Error> {
+    match start_verification(manager, chunks)? {
         Some(mut verification) => verification.finished().await.map(drop).ok_or(Error::Closed),
         None => Ok(()),
     }
 }
 
 /// Returns the local chunks of a dataset that overlap `blocks`, or all of them if `blocks` is `None`.
-pub fn chunks_of(hold: &Hold, dataset: DatasetId, blocks: Option<&BlockRange>) -> Vec<ChunkId> {
-    let view = hold.find_range(dataset, blocks.cloned().unwrap_or(0..u64::MAX));
+pub fn chunks_of(manager: &DataManagerImpl, dataset: DatasetId, blocks: Option<&BlockRange>) -> Vec<ChunkId> {
+    let view = manager.find_range(dataset, blocks.cloned().unwrap_or(0..u64::MAX));
     view.chunks.iter().map(ChunkRef::id).collect()
 }
 
 /// Starts a verification without waiting for it. Returns `None` if there is nothing to check.
-fn start_verification(hold: &Hold, chunks: Vec<ChunkId>) -> Result<Option<Verification>, Error> {
+fn start_verification(
+    manager: &DataManagerImpl,
+    chunks: Vec<ChunkId>,
+) -> Result<Option<Verification>, Error> {
     if chunks.is_empty() {
         // The data manager would take an empty list to mean all chunks.
         return Ok(None);
     }
-    Ok(Some(hold.verify(Verify { chunks, depth: Depth::Lengths, ..Verify::default() })?))
+    Ok(Some(manager.verify(Verify { chunks, depth: Depth::Lengths, ..Verify::default() })?))
 }
 
 /// Periodically checks that the files of all local chunks still exist, so that a follower can download missing chunks
@@ -98,10 +108,10 @@ impl Default for PresenceChecker {
 
 impl PresenceChecker {
     /// Starts a check if one is due, and none is running.
-    pub(crate) fn start_if_due(&mut self, hold: &Hold) -> Result<(), Error> {
+    pub(crate) fn start_if_due(&mut self, manager: &DataManagerImpl) -> Result<(), Error> {
         let now = self.clock.monotonic();
         if self.verification.is_none() && self.next_check_at <= now {
-            self.verification = start_verification(hold, hold.list_chunks())?;
+            self.verification = start_verification(manager, manager.list_chunks())?;
             self.check_started_at = now;
             self.next_check_at = now.saturating_add(CHECK_INTERVAL);
         }
@@ -111,7 +121,7 @@ impl PresenceChecker {
     /// Waits for the running check to end, or forever if there is none. Returns the newly *lost* chunks: their files
     /// are missing, and the data manager cannot download them again by itself, because it no longer knows their
     /// source.
-    pub(crate) async fn wait_for_lost(&mut self, hold: &Hold) -> Vec<ChunkId> {
+    pub(crate) async fn wait_for_lost(&mut self, manager: &DataManagerImpl) -> Vec<ChunkId> {
         match &mut self.verification {
             // This also returns when the data manager is closed, which needs no handling here.
             Some(verification) => drop(verification.finished().await),
@@ -125,7 +135,7 @@ impl PresenceChecker {
             self.next_check_at.max(now.saturating_add(check_duration.saturating_mul(CHECK_PAUSE_FACTOR)));
 
         // `Away` means that a chunk's files have vanished from the disk.
-        let unready = hold.statuses_unready().into_iter();
+        let unready = manager.statuses_unready().into_iter();
         let missing = unready.filter(|status| status.state == ChunkState::Away && !status.is_wanted);
         let previously_missing =
             std::mem::replace(&mut self.missing, missing.map(|status| status.id).collect());

@@ -137,7 +137,7 @@ mod sync;
 mod tasks;
 mod text;
 
-pub use crate::data_manager::{DataManager, DataManagerImpl as Hold, Parts};
+pub use crate::data_manager::{DataManager, DataManagerImpl, DataManagerImpl as Hold, Parts};
 pub use assignment::Assignment;
 pub use catalogue::chunk_ref::ChunkRef;
 pub use catalogue::snapshot::RangeView;

@@ -12,7 +12,7 @@
 //! | [`Envelope`] | a record's value with its key, headers and timestamp |
 //! | [`Sealer`] | the sealing loop, one [`Step`] at a time |
 //! | [`why`] | sealing progress, and what blocks the next chunk |
-//! | [`Misfits`], [`Untaken`] | records that match no table; values that match no column |
+//! | [`Misfits`], [`UnmappedValues`] | records that match no table; values that match no column |
 //! | [`Reading`] | sealed and then unsealed records, as [`Line`]s |
 //! | [`LiveTables`], [`SealedTables`], [`Dataset`] | the records as Iceberg tables |
 //! | [`LiveStore`] | the records as objects, for engines that list files |
@@ -21,7 +21,7 @@
 //! | [`Keeper`], [`Upkeep`] | the compactor and its settings: compaction, retention, erasure, garbage collection |
 //! | [`compact`] | one compaction pass |
 //! | [`SharedChain`] | manifests shared by the sealer, the compactor and the live tables of one process |
-//! | [`Loss`], [`Mender`], [`accept_loss`] | repair of lost files from the log, or acceptance of their loss |
+//! | [`Loss`], [`TableRepair`], [`accept_loss`] | repair of lost files from the log, or acceptance of their loss |
 //! | [`PinGuard`], [`abandon_pin`] | cancellation and cleanup of a type override in progress |
 //! | [`copy_table`] | an online copy of a store |
 //! | [`audit`] | verification of a store |
@@ -81,7 +81,7 @@ mod values;
 pub use {
     arrow_schema::TimeUnit,
     budget, bytes,
-    chunk_store::{Copies, Dated, Reach},
+    chunk_store::{ConnectionSettings, Copies, Dated},
     host::{Clock, Disk},
     rtrans, serde_json,
 };
@@ -109,7 +109,7 @@ pub use maintain::keeper::{Erased, Keeper, Kept};
 pub use maintain::limits::last_bounds;
 pub use maintain::loss::{Loss, accept_loss};
 pub use maintain::numbers::{first_in_step, skip_lost_numbers};
-pub use maintain::repair::Mender;
+pub use maintain::repair::TableRepair;
 pub use maintain::repair_marker::RepairMarker;
 pub use maintain::retention_clock::accept_clock;
 pub use plan::upkeep::{Expiry, Upkeep};
@@ -119,16 +119,16 @@ pub use plan::{
 pub use proposal::Proposal;
 pub use read::keys::KeyedRow;
 pub use read::live_store::{LiveStore, Snapshots};
-pub use read::live_tables::{LiveTables, Outlook};
+pub use read::live_tables::{LiveTables, TableStatus};
 pub use read::newest::NewestRows;
 pub use read::objects::Objects;
 pub use read::reading::{Covered, Line, Reading};
-pub use rows::trial::{MisfitKind, Misfits, Trial};
-pub use rows::unmapped_values::{Untaken, UntakenCount};
+pub use rows::unmapped_values::{UnmappedCount, UnmappedValues};
+pub use rows::validation::{MisfitKind, Misfits, Validation};
 pub use seal::continuation::{Continuation, Continued, continue_store};
 pub use seal::pinning::{PinGuard, abandon_pin};
 pub use seal::sealer::{Sealer, Source, Step};
-pub use seal::why::{SealState, Why, trial, unplaced, why};
+pub use seal::why::{SealState, Why, dry_run, unplaced, why};
 pub use sharing::SharedChain;
 pub use values::column::Column;
 pub use values::envelope::{Envelope, Stamp};

@@ -15,7 +15,7 @@ pub(crate) async fn wait_for_change(server: &ServerState) {
         tokio::time::sleep(POLL_INTERVAL).await;
         let current = server.current();
         let has_changed = move || {
-            let Ok(options) = current.config.settings.hold_options() else { return false };
+            let Ok(options) = current.config.settings.manager_options() else { return false };
             let unmounted = away_dirs(&options);
             // Ignore a change that leaves no data directory mounted, because the data manager cannot open without one.
             unmounted.len() < options.data_dirs.len()

@@ -205,7 +205,7 @@ impl ServerState {
     /// Runs the periodic checks of the components that have no background task of their own. Never returns.
     pub(crate) async fn run_periodic_checks(self: Arc<ServerState>) {
         loop {
-            let fetched_bytes = self.current().worker.hold.totals().fetched_bytes;
+            let fetched_bytes = self.current().worker.manager.totals().fetched_bytes;
             self.jobs().iter().for_each(|job| job.sample_progress(fetched_bytes));
             self.queries.stop_idle_engines();
             self.catalog.recheck().await;

@@ -83,10 +83,11 @@ impl Supervisor {
         if let Some(location) = &config.location {
             drop(Disk::open(&location.dir));
         }
-        let worker = Worker::open(&config, away_dirs(&config.settings.hold_options()?), runtime);
+        let worker = Worker::open(&config, away_dirs(&config.settings.manager_options()?), runtime);
         let worker = Arc::new(worker.map_err(|failure| with_streams_dir(failure, &config))?);
-        let hold = worker.hold.clone();
-        Supervisor::start_with(config, credentials, promoted, worker, runtime).inspect_err(|_| hold.close())
+        let manager = worker.manager.clone();
+        Supervisor::start_with(config, credentials, promoted, worker, runtime)
+            .inspect_err(|_| manager.close())
     }
 
     fn start_with(
@@ -228,7 +229,7 @@ impl Supervisor {
 
     fn try_apply(&mut self, config: Arc<ServerConfig>) -> CommandResult<()> {
         let previous = self.server.current();
-        let options = config.settings.hold_options()?;
+        let options = config.settings.manager_options()?;
         let jobs = JobState::from_config(&config, previous.s3.address)?;
         let unmounted = away_dirs(&options);
         let has_same_disks = unmounted.iter().map(|entry| &entry.dir).eq(previous
@@ -239,7 +240,7 @@ impl Supervisor {
 
         // Only a reload has just read the header file. Otherwise the data manager has newer headers than `config`.
         let is_reload = !Arc::ptr_eq(&config, &previous.config);
-        let headers = if is_reload { options.headers } else { previous.worker.hold.headers() };
+        let headers = if is_reload { options.headers } else { previous.worker.manager.headers() };
 
         let keeps_worker =
             self.worker_tasks.is_some() && has_same_disks && Worker::is_reusable(&previous.config, &config);
@@ -252,18 +253,18 @@ impl Supervisor {
 
         let buckets = self.s3_service.open_buckets(&config, &worker, Some(&previous.s3), &self.runtime);
         if buckets.is_err() && !keeps_worker {
-            worker.hold.close();
+            worker.manager.close();
         }
         let buckets = buckets?;
 
         // Download limits that were set through the HTTP API stay in effect until the config file changes them.
         if keeps_worker && options.limits != previous.config.settings.source_options().limits {
-            worker.hold.set_limits(options.limits)?;
+            worker.manager.set_limits(options.limits)?;
         }
 
         // The old watcher stops first, because it may read another file.
         self.header_watcher = None;
-        worker.hold.set_headers(headers);
+        worker.manager.set_headers(headers);
 
         location::configure_streams(
             &self.server.streams,
@@ -310,13 +311,13 @@ impl Supervisor {
                     Arc::clone(peers).track_placements(fleet_store.clone(), health.fleet.clone()),
                 ));
             }
-            tasks.push(Task::spawn(&runtime, self.http.publish_hold_events(&worker.hold)));
+            tasks.push(Task::spawn(&runtime, self.http.publish_manager_events(&worker.manager)));
             self.worker_tasks = Some(WorkerTasks { _running: running, _tasks: tasks });
         }
 
-        let hold = worker.hold.clone();
+        let manager = worker.manager.clone();
         self.header_watcher =
-            HeaderWatcher::start(config.settings.header_file(), move |headers| hold.set_headers(headers))?;
+            HeaderWatcher::start(config.settings.header_file(), move |headers| manager.set_headers(headers))?;
 
         if self.log_socket.as_ref().map(|socket| &socket.log_dir) != config.log.as_ref() {
             self.log_socket = config.log.clone().and_then(|log_dir| {
@@ -349,7 +350,7 @@ impl Supervisor {
             ControlSocket::remove(&worker.first_dir);
         }
         Job::stop_all(std::mem::take(&mut self.jobs), JOB_STOP_TIMEOUT);
-        worker.hold.close();
+        worker.manager.close();
     }
 
     /// Shuts the server down. The write-ahead logs are closed first, because closing makes their last records durable.
@@ -360,7 +361,7 @@ impl Supervisor {
     }
 }
 
-/// Restates a lock conflict on `DIR/hold` in terms of `DIR`, which is the path that the user gave. Another `--data-dir`
+/// Restates a lock conflict on `DIR/manager` in terms of `DIR`, which is the path that the user gave. Another `--data-dir`
 /// would not help, because `DIR` is locked too.
 fn with_streams_dir(failure: CommandError, config: &ServerConfig) -> CommandError {
     let Some(location) = &config.location else { return failure };

@@ -118,7 +118,7 @@ pub(super) const ALLOWED: &[Allowed] = &[
     Allowed {
         file: "crates/data-manager/src/verify.rs",
         kinds: &[Locks],
-        reason: "the running verifications, whose waits end when the hold is closed",
+        reason: "the running verifications, whose waits end when the data manager is closed",
     },
     Allowed {
         file: "crates/host/src/allocator.rs",

@@ -25,9 +25,9 @@ impl Operation for AcquireLeaseOperation {
 
     fn run(
         &self,
-        OperationContext { hold, .. }: &OperationContext,
+        OperationContext { manager, .. }: &OperationContext,
         _: &mut RowSink<'_, ()>,
     ) -> CommandResult<AcquiredLease> {
-        lease::acquire(hold, &self.lease, &self.tables)
+        lease::acquire(manager, &self.lease, &self.tables)
     }
 }

@@ -76,7 +76,7 @@ impl Operation for ApplyArguments {
             retry_timeout: self.patience,
             is_continuous: self.follow,
         };
-        let mut follower = Follower::new(&work.hold, config, chain, retention_guard);
+        let mut follower = Follower::new(&work.manager, config, chain, retention_guard);
 
         let progress = DownloadProgress::new(&work.notes);
         let mut printer = Printer { emit, progress, lag: &work.lag, emit_error: None };

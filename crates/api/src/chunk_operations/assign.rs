@@ -38,17 +38,17 @@ impl Operation for AssignOperation {
 
     fn run(
         &self,
-        OperationContext { hold, .. }: &OperationContext,
+        OperationContext { manager, .. }: &OperationContext,
         _: &mut RowSink<'_, ()>,
     ) -> CommandResult<usize> {
         if let AssignOperation::All { descriptors, drain } = self {
             let chunks = descriptors.iter().map(|descriptor| {
-                hold.note_dataset(descriptor.dataset.text());
+                manager.note_dataset(descriptor.dataset.text());
                 (descriptor.chunk(), Priority(descriptor.priority))
             });
             let drop = Dropping::AfterApplied(*drain);
-            hold.apply(Assignment { id: String::new(), chunks: chunks.collect(), drop })?;
+            manager.apply(Assignment { id: String::new(), chunks: chunks.collect(), drop })?;
         }
-        Ok(hold.statuses_unready().iter().filter(|status| status.is_wanted).count())
+        Ok(manager.statuses_unready().iter().filter(|status| status.is_wanted).count())
     }
 }

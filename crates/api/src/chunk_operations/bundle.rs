@@ -6,7 +6,7 @@ use std::thread::available_parallelism;
 use cli::process::exit::CommandResult;
 use cli::process::secrets::redact_urls;
 use cli::text::timestamp::format_timestamp;
-use data_manager::Hold;
+use data_manager::DataManagerImpl;
 use host::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -49,16 +49,16 @@ impl Operation for BundleOperation {
 
     fn run(
         &self,
-        OperationContext { hold, health, .. }: &OperationContext,
+        OperationContext { manager, health, .. }: &OperationContext,
         _: &mut RowSink<'_, ()>,
     ) -> CommandResult<Bundle> {
-        Ok(Bundle::collect(hold, health))
+        Ok(Bundle::collect(manager, health))
     }
 }
 
 impl Bundle {
     /// Collects the diagnostics of this process and its data manager.
-    pub fn collect(hold: &Hold, health: &Health) -> Bundle {
+    pub fn collect(manager: &DataManagerImpl, health: &Health) -> Bundle {
         let system = rustix::system::uname();
         let parts = [system.sysname(), system.release(), system.machine()];
         let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
@@ -73,8 +73,8 @@ impl Bundle {
             cores: available_parallelism().map_or(0, usize::from),
             command: std::env::args_os().map(|word| redact_urls(&word.to_string_lossy())).collect(),
             variables,
-            status: StatusReport::collect(hold, health),
-            leases: hold.leases().iter().map(LeaseReport::new).collect(),
+            status: StatusReport::collect(manager, health),
+            leases: manager.leases().iter().map(LeaseReport::new).collect(),
             streams: health.components().and_then(|components| components.streams()),
         }
     }

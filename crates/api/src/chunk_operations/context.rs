@@ -11,7 +11,7 @@ use cli::process::stop_signal::Cancellation;
 use cli::terminal::notes::Notes;
 use data_manager::error::{Error, ErrorKind};
 use data_manager::options::Options;
-use data_manager::{Hold, Parts};
+use data_manager::{DataManagerImpl, Parts};
 use host::{Disk, Entry, Kind};
 use tokio::sync::watch;
 use url::Url;
@@ -42,13 +42,16 @@ impl Context {
 
     /// Returns access to the hold through the server that has it open. If there is no such server, opens the hold in
     /// this process with `open`.
-    pub fn access(&self, open: impl FnOnce(&Context) -> CommandResult<Hold>) -> CommandResult<HoldAccess> {
+    pub fn access(
+        &self,
+        open: impl FnOnce(&Context) -> CommandResult<DataManagerImpl>,
+    ) -> CommandResult<HoldAccess> {
         if let Some(owner) = OperationClient::find(self.settings.data_dirs()) {
             return Ok(HoldAccess::Remote(owner, Box::new(self.clone())));
         }
         let Context { settings, notes } = self.clone();
         let work = OperationContext {
-            hold: open(self)?,
+            manager: open(self)?,
             settings,
             notes,
             pending_downloads: None,
@@ -57,66 +60,71 @@ impl Context {
             lag: watch::Sender::default(),
         };
 
-        let hold = work.hold.clone();
+        let manager = work.manager.clone();
         let watcher =
-            HeaderWatcher::start(self.settings.header_file(), move |headers| hold.set_headers(headers))?;
+            HeaderWatcher::start(self.settings.header_file(), move |headers| manager.set_headers(headers))?;
         Ok(HoldAccess::Local(Box::new(work), watcher))
     }
 
     /// Opens the hold: locks the data directories and loads the catalogue.
-    pub fn open_hold(&self) -> CommandResult<Hold> {
+    pub fn open_manager(&self) -> CommandResult<DataManagerImpl> {
         ensure_data_dirs(&self.settings)?;
         self.open_or_create()
     }
 
     /// Opens the hold for a read-only command. Falls back to reading the data directories without locking them if
     /// another process has the lock, if the disk is not writable, or if another program created the directory.
-    pub fn open_for_reading(&self) -> CommandResult<Hold> {
+    pub fn open_for_reading(&self) -> CommandResult<DataManagerImpl> {
         ensure_data_dirs(&self.settings)?;
-        let options = self.settings.hold_options()?;
+        let options = self.settings.manager_options()?;
         ensure_distinct_data_dirs(&self.settings)?;
         if self.settings.data_dirs().iter().all(|dir| dir.join(CATALOGUE).exists()) {
-            match Hold::open_with(options.clone(), self.settings.hold_parts()) {
+            match DataManagerImpl::open_with(options.clone(), self.settings.manager_parts()) {
                 Err(error) if is_locked_or_read_only(&error) => {}
                 opened => {
-                    let hold = opened.map_err(|error| open_error(&self.settings, error))?;
-                    remove_stale_lists(&hold, self.settings.data_dirs());
-                    return Ok(hold);
+                    let manager = opened.map_err(|error| open_error(&self.settings, error))?;
+                    remove_stale_lists(&manager, self.settings.data_dirs());
+                    return Ok(manager);
                 }
             }
         }
-        Ok(Hold::look(options)?)
+        Ok(DataManagerImpl::look(options)?)
     }
 
     /// Opens a read-only view of the published chunks, for a command that polls. Takes no lock, so other commands can
     /// use the data directories meanwhile.
-    pub fn open_unlocked(&self) -> CommandResult<Hold> {
+    pub fn open_unlocked(&self) -> CommandResult<DataManagerImpl> {
         ensure_data_dirs(&self.settings)?;
-        Ok(Hold::look(self.settings.hold_options()?)?)
+        Ok(DataManagerImpl::look(self.settings.manager_options()?)?)
     }
 
     /// Like [`Context::open_or_create`], for downloads from a store that the user names. A local store enables the
     /// `file://` source, which is safe because manifests name only plain files inside the store.
-    pub fn open_for_store(&self, store: &Url) -> CommandResult<Hold> {
+    pub fn open_for_store(&self, store: &Url) -> CommandResult<DataManagerImpl> {
         let is_local = store.scheme() == "file";
-        let parts = if is_local { Settings::hold_parts_with_files() } else { self.settings.hold_parts() };
-        open_or_create_hold(&self.settings, self.settings.with_headers()?.hold_options()?, parts)
+        let parts =
+            if is_local { Settings::manager_parts_with_files() } else { self.settings.manager_parts() };
+        open_or_create_manager(&self.settings, self.settings.with_headers()?.manager_options()?, parts)
     }
 
-    /// Like [`Context::open_hold`], but creates data directories that do not exist.
-    pub fn open_or_create(&self) -> CommandResult<Hold> {
-        let options = self.settings.with_headers()?.hold_options()?;
-        open_or_create_hold(&self.settings, options, self.settings.hold_parts())
+    /// Like [`Context::open_manager`], but creates data directories that do not exist.
+    pub fn open_or_create(&self) -> CommandResult<DataManagerImpl> {
+        let options = self.settings.with_headers()?.manager_options()?;
+        open_or_create_manager(&self.settings, options, self.settings.manager_parts())
     }
 }
 
 /// Opens a hold, and creates missing data directories. Also removes the temporary lists of chunk files that killed
 /// `loghold with` processes have left.
-pub fn open_or_create_hold(settings: &Settings, options: Options, parts: Parts) -> CommandResult<Hold> {
+pub fn open_or_create_manager(
+    settings: &Settings,
+    options: Options,
+    parts: Parts,
+) -> CommandResult<DataManagerImpl> {
     ensure_distinct_data_dirs(settings)?;
-    let hold = Hold::open_with(options, parts).map_err(|error| open_error(settings, error))?;
-    remove_stale_lists(&hold, settings.data_dirs());
-    Ok(hold)
+    let manager = DataManagerImpl::open_with(options, parts).map_err(|error| open_error(settings, error))?;
+    remove_stale_lists(&manager, settings.data_dirs());
+    Ok(manager)
 }
 
 /// Returns whether opening the hold failed because the data directory is locked by another process or is not writable.
@@ -146,7 +154,7 @@ fn open_error(settings: &Settings, error: Error) -> CommandError {
 /// Fails if a data directory is missing or contains only unrelated files. The path may be a typo or an unmounted disk,
 /// and a read-only command must not initialize a hold there.
 pub fn ensure_data_dirs(settings: &Settings) -> CommandResult<()> {
-    settings.hold_options()?;
+    settings.manager_options()?;
     for dir in settings.data_dirs() {
         let shown = dir.display();
         let message = if !dir.exists() {
@@ -174,7 +182,7 @@ fn is_unrelated_dir(dir: &Path) -> bool {
     };
     // Recognizes a hold's lock file and index, and chunks that were copied without them. An SQD worker keeps its chunks
     // one level deeper, in directories whose names have ten or more digits.
-    let belongs_to_hold = |entry: &Entry| {
+    let belongs_to_manager = |entry: &Entry| {
         let name = entry.name.to_str().unwrap_or_default();
         ["LOCK", ".catalogue"].contains(&name)
             || name.starts_with("dataset_id=")
@@ -182,7 +190,7 @@ fn is_unrelated_dir(dir: &Path) -> bool {
     };
     // A fresh file system contains `lost+found`, and still counts as empty.
     let mut relevant = entries.iter().filter(|entry| entry.name != "lost+found").peekable();
-    relevant.peek().is_some() && !relevant.any(belongs_to_hold)
+    relevant.peek().is_some() && !relevant.any(belongs_to_manager)
 }
 
 /// Fails if a data directory is named twice, even by different paths. The hold would otherwise wait for its own lock.

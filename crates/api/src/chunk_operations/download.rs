@@ -30,7 +30,7 @@ pub(crate) fn wait_for_downloads(
     let runtime_guard = runtime.enter();
     let mut stop = work.stop_signal()?;
     drop(runtime_guard);
-    let mut waiter = DownloadWaiter::new(&work.hold, wanted);
+    let mut waiter = DownloadWaiter::new(&work.manager, wanted);
     start()?;
     let mut progress = DownloadProgress::new(&work.notes);
     let end = runtime.block_on(async {

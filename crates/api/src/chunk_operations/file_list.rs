@@ -8,7 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use cli::process::exit::{CommandError, CommandResult, Exit};
-use data_manager::Hold;
+use data_manager::DataManagerImpl;
 use host::Disk;
 
 use crate::chunk_operations::selection::FileReport;
@@ -72,11 +72,11 @@ impl Drop for FileList {
 /// with a new list: the caller has the hold open, so it knows every lease for which one could be written.
 ///
 /// Errors are ignored: a leftover list is harmless, and the next command tries again.
-pub(crate) fn remove_stale_lists(hold: &Hold, data_dirs: &[PathBuf]) {
+pub(crate) fn remove_stale_lists(manager: &DataManagerImpl, data_dirs: &[PathBuf]) {
     let lists = Path::new(LISTS_DIR);
     for disk in data_dirs.iter().filter_map(|dir| Disk::open(dir).ok()) {
         let Ok(entries) = disk.list(lists) else { continue };
-        let leases = hold.leases();
+        let leases = manager.leases();
         for entry in entries {
             let is_held = leases.iter().any(|status| *format!("{}.json", status.lease.name) == *entry.name);
             if !is_held && host::OwnNames(&["with-#-%.json"]).has_file(&entry.name.to_string_lossy()) {

@@ -23,16 +23,16 @@ impl Operation for FilesArguments {
 
     fn run(
         &self,
-        OperationContext { hold, notes, .. }: &OperationContext,
+        OperationContext { manager, notes, .. }: &OperationContext,
         _: &mut RowSink<'_, ()>,
     ) -> CommandResult<FilesFound> {
         let query = FileQuery { dataset: &self.dataset, blocks: self.blocks.as_ref(), tables: &self.table };
-        verify_chunks(hold, chunks_of(hold, query.dataset.id, query.blocks))?;
-        let mut selection = FileSelection::find(hold, query)?;
+        verify_chunks(manager, chunks_of(manager, query.dataset.id, query.blocks))?;
+        let mut selection = FileSelection::find(manager, query)?;
         if let Some(lifetime) = self.lease
             && !selection.chunks.is_empty()
         {
-            let lease = selection.lease(hold, &generate_lease_name("files"), "loghold files", lifetime)?;
+            let lease = selection.lease(manager, &generate_lease_name("files"), "loghold files", lifetime)?;
             let name = &lease.name;
             let time = show_duration(lifetime);
             notes.note(&format!(

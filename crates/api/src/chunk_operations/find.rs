@@ -5,7 +5,7 @@ use cli::args::FindArguments;
 use cli::process::exit::CommandResult;
 use data_manager::data_chunk::hex_id;
 use data_manager::dataset::Dataset;
-use data_manager::{ChunkRef, Hold};
+use data_manager::{ChunkRef, DataManagerImpl};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -34,20 +34,20 @@ impl Operation for FindArguments {
     type Report = FoundChunk;
 
     fn run(&self, work: &OperationContext, _: &mut RowSink<'_, ()>) -> CommandResult<FoundChunk> {
-        let hold = &work.hold;
-        if let Some(chunk) = find_verified_chunk(hold, self.dataset.id, self.block)? {
+        let manager = &work.manager;
+        if let Some(chunk) = find_verified_chunk(manager, self.dataset.id, self.block)? {
             return Ok(FoundChunk::new(&chunk));
         }
         wait_for_scan(work);
-        find_chunk(hold, &self.dataset, self.block)
+        find_chunk(manager, &self.dataset, self.block)
     }
 }
 
 /// Finds the chunk that contains a block, without waiting for the startup scan of the data directories.
-pub fn find_chunk(hold: &Hold, dataset: &Dataset, block: u64) -> CommandResult<FoundChunk> {
-    match find_verified_chunk(hold, dataset.id, block)? {
+pub fn find_chunk(manager: &DataManagerImpl, dataset: &Dataset, block: u64) -> CommandResult<FoundChunk> {
+    match find_verified_chunk(manager, dataset.id, block)? {
         Some(chunk) => Ok(FoundChunk::new(&chunk)),
-        None => Err(block_not_found(hold, dataset, block)),
+        None => Err(block_not_found(manager, dataset, block)),
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use chunk_worker::{DownloadTracker, RetryLimit, StuckReason, WantedChunks, verify_chunks};
 use cli::process::exit::{CommandError, CommandResult, Exit};
-use data_manager::Hold;
+use data_manager::DataManagerImpl;
 use data_manager::assignment::Priority;
 use data_manager::data_chunk::hex_id;
 use data_manager::descriptor::Descriptor;
@@ -53,7 +53,7 @@ impl Operation for GetOperation {
     }
 
     fn run(&self, work: &OperationContext, _: &mut RowSink<'_, ()>) -> CommandResult<GetReport> {
-        let hold = &work.hold;
+        let manager = &work.manager;
         let descriptors = &self.descriptors;
         if work.pending_downloads.is_some() && !self.allows_files {
             ensure_no_local_files(descriptors)?;
@@ -63,18 +63,18 @@ impl Operation for GetOperation {
             retry_limit: self.give_up_after.map_or(RetryLimit::Timeout(self.patience), RetryLimit::Attempts),
         };
         // Recheck the files of chunks that are already cached, so that only intact ones count as ready.
-        verify_chunks(hold, descriptors.iter().map(|descriptor| descriptor.id).collect())?;
+        verify_chunks(manager, descriptors.iter().map(|descriptor| descriptor.id).collect())?;
         if let Some(pending) = &work.pending_downloads {
             pending
                 .add(descriptors)
                 .map_err(|error| CommandError::io("recording the requested chunks", &error))?;
         }
         let (tracker, end) =
-            wait_for_downloads(work, wanted, self.timeout, || request_downloads(hold, descriptors))?;
+            wait_for_downloads(work, wanted, self.timeout, || request_downloads(manager, descriptors))?;
         // Closing the data manager stops the downloads, and keeps their partial files for the next run. Close it before
         // building the reports, so that the sizes of those files are final.
         work.close();
-        let statuses = descriptors.iter().filter_map(|descriptor| hold.status(descriptor.id));
+        let statuses = descriptors.iter().filter_map(|descriptor| manager.status(descriptor.id));
         let chunks: Vec<ChunkReport> = statuses.map(|status| ChunkReport::new(&status)).collect();
         let failure = ensure_all_ready(&tracker, end, &chunks, work.notes.is_quiet()).err();
         Ok(GetReport { chunks, failure })
@@ -108,14 +108,15 @@ pub fn ensure_no_local_files(descriptors: &[Descriptor]) -> CommandResult<()> {
     Ok(())
 }
 
-fn request_downloads(hold: &Hold, descriptors: &[Descriptor]) -> CommandResult<()> {
+fn request_downloads(manager: &DataManagerImpl, descriptors: &[Descriptor]) -> CommandResult<()> {
     // Validate all descriptors first, so that no download begins if one of them is invalid.
     for descriptor in descriptors {
-        hold.check_chunk(descriptor.chunk()).map_err(|error| chunk_error(descriptor, error))?;
+        manager.check_chunk(descriptor.chunk()).map_err(|error| chunk_error(descriptor, error))?;
     }
     for descriptor in descriptors {
-        hold.note_dataset(descriptor.dataset.text());
-        hold.download_with(descriptor.chunk(), Priority(descriptor.priority))
+        manager.note_dataset(descriptor.dataset.text());
+        manager
+            .download_with(descriptor.chunk(), Priority(descriptor.priority))
             .map_err(|error| chunk_error(descriptor, error))?;
     }
     Ok(())

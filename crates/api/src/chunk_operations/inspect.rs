@@ -76,13 +76,13 @@ impl Operation for StatusOperation {
 
     fn run(&self, work: &OperationContext, _: &mut RowSink<'_, ()>) -> CommandResult<StatusSnapshot> {
         if matches!(self, StatusOperation::Through) {
-            let has_many = work.hold.totals().ready > RESCAN_CHUNKS_MAX as u64;
+            let has_many = work.manager.totals().ready > RESCAN_CHUNKS_MAX as u64;
             wait_for_scan_within(work, if has_many { LARGE_SCAN_TIMEOUT } else { SCAN_TIMEOUT });
         }
         let components = work.health.components();
         Ok(StatusSnapshot {
-            status: StatusReport::collect(&work.hold, &work.health),
-            fetched_bytes: work.hold.totals().fetched_bytes,
+            status: StatusReport::collect(&work.manager, &work.health),
+            fetched_bytes: work.manager.totals().fetched_bytes,
             streams: components.as_ref().and_then(|components| components.streams()),
             alerts: components.as_ref().map_or_default(|components| components.alert_rules()),
             tables: components.map_or_default(|components| components.tables()),

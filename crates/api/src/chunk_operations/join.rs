@@ -10,7 +10,7 @@ use cli::process::exit::{CommandResult, Exit};
 use cli::process::runtime::{current_thread_runtime, run_until_stopped};
 use cli::terminal::notes::WarningDeduplicator;
 use cli::terminal::output::OutputWriter;
-use data_manager::Hold;
+use data_manager::DataManagerImpl;
 use fleet::{FleetStore, Heartbeat};
 use quantity::counted;
 
@@ -47,11 +47,11 @@ impl Operation for JoinArguments {
     }
 
     fn run(&self, work: &OperationContext, emit: &mut RowSink<'_, ShareProgress>) -> CommandResult<Exit> {
-        let OperationContext { hold, settings, .. } = work;
+        let OperationContext { manager, settings, .. } = work;
         let store = open_fleet_store(&self.meeting, settings)?;
         let store_settings = settings.clone();
-        let worker_config = worker_config(self, hold, settings);
-        let worker = FleetWorker::new(hold, FleetStore::new(&store), worker_config, move |url| {
+        let worker_config = worker_config(self, manager, settings);
+        let worker = FleetWorker::new(manager, FleetStore::new(&store), worker_config, move |url| {
             store_settings.open_store(url)
         });
         let result = run_until_stopped(
@@ -66,7 +66,7 @@ impl Operation for JoinArguments {
 
 async fn run_worker(
     mut worker: FleetWorker,
-    OperationContext { hold, notes, health, .. }: &OperationContext,
+    OperationContext { manager, notes, health, .. }: &OperationContext,
     emit: &mut RowSink<'_, ShareProgress>,
 ) -> CommandResult<Exit> {
     let _clear_on_exit = FleetViewGuard(health.fleet.clone());
@@ -75,11 +75,11 @@ async fn run_worker(
 
     loop {
         let pause = worker.step_interval();
-        let step_hold = hold.clone();
+        let step_manager = manager.clone();
         let step_health = health.clone();
         let step;
         (step, worker) = streams::blocking(move || {
-            CommandResult::Ok((worker.step(condition_codes(&step_hold, &step_health)), worker))
+            CommandResult::Ok((worker.step(condition_codes(&step_manager, &step_health)), worker))
         })
         .await?;
 
@@ -113,8 +113,8 @@ async fn run_worker(
 
 /// Returns the sorted codes of this worker's health conditions, for its heartbeat. Fleet-wide conditions are omitted,
 /// because every worker would report them.
-fn condition_codes(hold: &Hold, health: &Health) -> Vec<String> {
-    let codes = health.conditions(hold).into_iter().map(|condition| condition.code.into_owned());
+fn condition_codes(manager: &DataManagerImpl, health: &Health) -> Vec<String> {
+    let codes = health.conditions(manager).into_iter().map(|condition| condition.code.into_owned());
     codes
         .filter(|code| !FLEET_WIDE_CODES.contains(&code.as_str()))
         .collect::<BTreeSet<_>>()
@@ -127,9 +127,9 @@ pub fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
-fn worker_config(arguments: &JoinArguments, hold: &Hold, settings: &Settings) -> WorkerConfig {
+fn worker_config(arguments: &JoinArguments, manager: &DataManagerImpl, settings: &Settings) -> WorkerConfig {
     let machine = host_name();
-    let dirs = hold.data_dirs();
+    let dirs = manager.data_dirs();
     let usable_bytes = dirs.iter().map(|dir| {
         dir.ready_bytes
             .saturating_add(dir.staged_bytes)

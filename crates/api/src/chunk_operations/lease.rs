@@ -7,7 +7,7 @@ use chunk_worker::{chunks_of, verify_chunks};
 use cli::args::lease::{LeaseBreakArguments, LeaseCommand, LeaseNewArguments};
 use cli::process::exit::{CommandError, CommandResult};
 use cli::terminal::notes::Notes;
-use data_manager::Hold;
+use data_manager::DataManagerImpl;
 use data_manager::data_chunk::ChunkId;
 use data_manager::lease::{LEASE_CHUNKS_MAX, LeaseStatus};
 use host::unix_ms;
@@ -48,17 +48,17 @@ impl Operation for LeaseCommand {
 
     fn run(
         &self,
-        OperationContext { hold, notes, .. }: &OperationContext,
+        OperationContext { manager, notes, .. }: &OperationContext,
         _: &mut RowSink<'_, ()>,
     ) -> CommandResult<Vec<LeaseReport>> {
         match self {
-            LeaseCommand::Ls => Ok(hold.leases().iter().map(LeaseReport::new).collect()),
-            LeaseCommand::New(arguments) => Ok(vec![acquire(hold, arguments, &[])?.lease]),
+            LeaseCommand::Ls => Ok(manager.leases().iter().map(LeaseReport::new).collect()),
+            LeaseCommand::New(arguments) => Ok(vec![acquire(manager, arguments, &[])?.lease]),
             LeaseCommand::Renew(arguments) => {
-                hold.renew(&find_lease(hold, &arguments.name)?.lease, arguments.lifetime)?;
-                Ok(vec![LeaseReport::new(&find_lease(hold, &arguments.name)?)])
+                manager.renew(&find_lease(manager, &arguments.name)?.lease, arguments.lifetime)?;
+                Ok(vec![LeaseReport::new(&find_lease(manager, &arguments.name)?)])
             }
-            LeaseCommand::Break(arguments) => break_all(hold, notes, arguments),
+            LeaseCommand::Break(arguments) => break_all(manager, notes, arguments),
         }
     }
 }
@@ -75,14 +75,14 @@ pub struct AcquiredLease {
 /// Acquires a lease on the chunks of a block range. If `tables` is not empty, only on the chunks that have one of these
 /// tables.
 pub(crate) fn acquire(
-    hold: &Hold,
+    manager: &DataManagerImpl,
     arguments: &LeaseNewArguments,
     tables: &[String],
 ) -> CommandResult<AcquiredLease> {
     let LeaseNewArguments { dataset, blocks, name, owner, lifetime, allow_gaps } = arguments;
     let query = FileQuery { dataset, blocks: Some(blocks), tables };
-    verify_chunks(hold, chunks_to_lease(hold, query)?)?;
-    let mut selection = FileSelection::find(hold, query)?;
+    verify_chunks(manager, chunks_to_lease(manager, query)?)?;
+    let mut selection = FileSelection::find(manager, query)?;
     // Even with `--allow-gaps`, a range without any chunk is an error, because there is nothing to lease.
     if !allow_gaps || selection.chunks.is_empty() {
         let hint = "add --allow-gaps to continue with the blocks that are available locally";
@@ -90,15 +90,15 @@ pub(crate) fn acquire(
         gaps.map_err(|failure| if *allow_gaps { failure } else { failure.hint(hint) })?;
     }
     let name = name.clone().unwrap_or_else(|| generate_lease_name("lease"));
-    let lease = selection.lease(hold, &name, &sanitize_owner(owner), *lifetime)?;
+    let lease = selection.lease(manager, &name, &sanitize_owner(owner), *lifetime)?;
     let FileSelection { files, chunks, .. } = selection;
     drop(chunks);
-    Ok(AcquiredLease { lease: LeaseReport::new(&find_lease(hold, &lease.name)?), files })
+    Ok(AcquiredLease { lease: LeaseReport::new(&find_lease(manager, &lease.name)?), files })
 }
 
 /// Returns the chunks of a range. Fails early, before their files are checked, if they are too many for one lease.
-fn chunks_to_lease(hold: &Hold, query: FileQuery<'_>) -> CommandResult<Vec<ChunkId>> {
-    let chunks = chunks_of(hold, query.dataset.id, query.blocks);
+fn chunks_to_lease(manager: &DataManagerImpl, query: FileQuery<'_>) -> CommandResult<Vec<ChunkId>> {
+    let chunks = chunks_of(manager, query.dataset.id, query.blocks);
     // If the lease names tables, `LEASE_CHUNKS_MAX` counts only the chunks that have one of them. Those are not known
     // yet, so the limit cannot be checked here.
     if query.tables.is_empty() && chunks.len() > LEASE_CHUNKS_MAX {
@@ -110,16 +110,20 @@ fn chunks_to_lease(hold: &Hold, query: FileQuery<'_>) -> CommandResult<Vec<Chunk
     Ok(chunks)
 }
 
-fn break_all(hold: &Hold, notes: &Notes, arguments: &LeaseBreakArguments) -> CommandResult<Vec<LeaseReport>> {
+fn break_all(
+    manager: &DataManagerImpl,
+    notes: &Notes,
+    arguments: &LeaseBreakArguments,
+) -> CommandResult<Vec<LeaseReport>> {
     let names: BTreeSet<&String> = arguments.names.iter().collect();
     // Look up all leases before breaking any, so that an unknown name leaves them all in place.
     let statuses =
-        names.iter().map(|name| find_lease(hold, name)).collect::<CommandResult<Vec<LeaseStatus>>>()?;
+        names.iter().map(|name| find_lease(manager, name)).collect::<CommandResult<Vec<LeaseStatus>>>()?;
     for status in &statuses {
-        hold.break_lease(&status.lease.name)?;
+        manager.break_lease(&status.lease.name)?;
     }
     for status in &statuses {
-        wait_for_freed(hold, &status.lease);
+        wait_for_freed(manager, &status.lease);
     }
     let broken: Vec<LeaseReport> = statuses.iter().map(LeaseReport::new).collect();
     notes.note(&format!("{} broken", counted(broken.len(), "lease")));

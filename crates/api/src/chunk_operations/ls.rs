@@ -2,7 +2,7 @@
 
 use cli::args::ListArguments;
 use cli::process::exit::CommandResult;
-use data_manager::Hold;
+use data_manager::DataManagerImpl;
 use data_manager::status::{ChunkState, ChunkStatus};
 
 use crate::chunk_operations::operation::{Operation, OperationContext, RowSink};
@@ -18,11 +18,11 @@ impl Operation for ListArguments {
     type Report = ();
 
     fn run(&self, work: &OperationContext, emit: &mut RowSink<'_, ChunkReport>) -> CommandResult<()> {
-        let OperationContext { hold, notes, .. } = work;
-        let mut statuses = matching_statuses(hold, self);
+        let OperationContext { manager, notes, .. } = work;
+        let mut statuses = matching_statuses(manager, self);
         if statuses.len() <= RESCAN_CHUNKS_MAX {
             wait_for_scan(work);
-            statuses = matching_statuses(hold, self);
+            statuses = matching_statuses(manager, self);
         }
 
         if self.state.is_empty() {
@@ -32,7 +32,7 @@ impl Operation for ListArguments {
         if let Some(dataset) = &self.dataset
             && statuses.is_empty()
         {
-            return Err(dataset_not_found(hold, dataset));
+            return Err(dataset_not_found(manager, dataset));
         }
         if !self.state.is_empty() {
             statuses.retain(|status| is_in_states(status, &self.state));
@@ -59,8 +59,8 @@ impl Operation for ListArguments {
 }
 
 /// Returns the chunks of the dataset, or all chunks if none is named.
-fn matching_statuses(hold: &Hold, arguments: &ListArguments) -> Vec<ChunkStatus> {
-    let mut statuses = all_statuses(hold);
+fn matching_statuses(manager: &DataManagerImpl, arguments: &ListArguments) -> Vec<ChunkStatus> {
+    let mut statuses = all_statuses(manager);
     if let Some(dataset) = &arguments.dataset {
         statuses.retain(|status| status.dataset_id == dataset.id);
     }

@@ -9,7 +9,7 @@ use cli::process::exit::CommandResult;
 use cli::process::header_file::HeaderWatcher;
 use cli::process::stop_signal::{Cancellation, StopSignal};
 use cli::terminal::notes::Notes;
-use data_manager::Hold;
+use data_manager::DataManagerImpl;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
@@ -50,7 +50,7 @@ pub trait Operation: Serialize + DeserializeOwned {
 #[derive(Debug)]
 pub struct OperationContext {
     /// The open data manager.
-    pub hold: Hold,
+    pub manager: DataManagerImpl,
     /// The resolved global options.
     pub settings: Settings,
     /// Where messages for the user go.
@@ -69,7 +69,7 @@ impl OperationContext {
     /// Closes the hold, unless it belongs to the server.
     pub(crate) fn close(&self) {
         if self.pending_downloads.is_none() {
-            self.hold.close();
+            self.manager.close();
         }
     }
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Mutex;
 
 use cli::process::input::read_if_exists;
-use data_manager::Hold;
+use data_manager::DataManagerImpl;
 use data_manager::assignment::Priority;
 use data_manager::descriptor::{Descriptor, INPUT_BYTES_MAX, parse_descriptors};
 use data_manager::status::ChunkState;
@@ -40,10 +40,10 @@ impl PendingDownloads {
 
     /// Requests the downloads that were pending at the last shutdown. A chunk that the data manager now rejects is no
     /// longer kept as pending.
-    pub fn resume(&self, hold: &Hold) -> io::Result<()> {
+    pub fn resume(&self, manager: &DataManagerImpl) -> io::Result<()> {
         for entry in self.read()? {
-            hold.note_dataset(entry.dataset.text());
-            match hold.download_with(entry.chunk(), Priority(entry.priority)) {
+            manager.note_dataset(entry.dataset.text());
+            match manager.download_with(entry.chunk(), Priority(entry.priority)) {
                 // A disk error does not mean that the chunk is invalid. Return before `prune`, so that its download
                 // stays pending.
                 Err(error) if error.kind() == data_manager::ErrorKind::Io => {
@@ -55,13 +55,15 @@ impl PendingDownloads {
                 Ok(()) => {}
             }
         }
-        self.prune(hold)
+        self.prune(manager)
     }
 
     /// Removes the pending downloads whose chunks are ready or no longer wanted.
-    pub fn prune(&self, hold: &Hold) -> io::Result<()> {
+    pub fn prune(&self, manager: &DataManagerImpl) -> io::Result<()> {
         let is_pending = |entry: &Descriptor| {
-            hold.status(entry.id).is_some_and(|status| status.is_wanted && status.state != ChunkState::Ready)
+            manager
+                .status(entry.id)
+                .is_some_and(|status| status.is_wanted && status.state != ChunkState::Ready)
         };
         self.update(|pending| pending.iter().filter(|entry| is_pending(entry)).cloned().collect())
     }

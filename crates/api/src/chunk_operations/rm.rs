@@ -9,7 +9,7 @@ use cli::args::{Blocks, RemoveArguments};
 use cli::process::exit::{CommandError, CommandResult, Exit};
 use cli::terminal::notes::Notes;
 use cli::text::block_range::format_block_range;
-use data_manager::Hold;
+use data_manager::DataManagerImpl;
 use data_manager::data_chunk::ChunkId;
 use data_manager::error::ErrorKind;
 use data_manager::status::{ChunkState, ChunkStatus};
@@ -47,17 +47,21 @@ impl Operation for RemoveArguments {
 
     fn run(
         &self,
-        OperationContext { hold, notes, .. }: &OperationContext,
+        OperationContext { manager, notes, .. }: &OperationContext,
         _: &mut RowSink<'_, ()>,
     ) -> CommandResult<Vec<ChunkReport>> {
-        let mut selected = select_chunks(hold, notes, self)?;
+        let mut selected = select_chunks(manager, notes, self)?;
         selected.sort_by_key(|status| (status.dataset_id, status.block_range.start, status.id));
-        remove(hold, notes, &selected)
+        remove(manager, notes, &selected)
     }
 }
 
-fn select_chunks(hold: &Hold, notes: &Notes, arguments: &RemoveArguments) -> CommandResult<Vec<ChunkStatus>> {
-    let mut statuses = all_statuses(hold);
+fn select_chunks(
+    manager: &DataManagerImpl,
+    notes: &Notes,
+    arguments: &RemoveArguments,
+) -> CommandResult<Vec<ChunkStatus>> {
+    let mut statuses = all_statuses(manager);
     let Some(dataset) = &arguments.dataset else {
         let all_ids = statuses.iter().map(|status| status.id).collect();
         let ids = arguments.ids.iter().map(|prefix| prefix.resolve(&all_ids));
@@ -67,7 +71,7 @@ fn select_chunks(hold: &Hold, notes: &Notes, arguments: &RemoveArguments) -> Com
     };
     statuses.retain(|status| status.dataset_id == dataset.id);
     if statuses.is_empty() {
-        return Err(dataset_not_found(hold, dataset));
+        return Err(dataset_not_found(manager, dataset));
     }
     let Some(blocks) = &arguments.blocks else { return Ok(statuses) };
     let selected = chunks_within(notes, statuses, blocks);
@@ -79,14 +83,18 @@ fn select_chunks(hold: &Hold, notes: &Notes, arguments: &RemoveArguments) -> Com
     Ok(selected)
 }
 
-fn remove(hold: &Hold, notes: &Notes, selected: &[ChunkStatus]) -> CommandResult<Vec<ChunkReport>> {
+fn remove(
+    manager: &DataManagerImpl,
+    notes: &Notes,
+    selected: &[ChunkStatus],
+) -> CommandResult<Vec<ChunkReport>> {
     for status in selected {
-        hold.delete_chunk(status.id);
+        manager.delete_chunk(status.id);
     }
 
     let mut reports = Vec::with_capacity(selected.len());
     // A lease whose file is corrupt might cover any chunk, so it delays every removal.
-    let leases = hold.leases();
+    let leases = manager.leases();
     let damaged: Vec<&str> =
         leases.iter().filter(|lease| lease.damage.is_some()).map(|lease| lease.lease.name.as_str()).collect();
     let mut blocking_leases: BTreeSet<&str> = BTreeSet::new();
@@ -96,7 +104,7 @@ fn remove(hold: &Hold, notes: &Notes, selected: &[ChunkStatus]) -> CommandResult
         if is_leased {
             blocking_leases.extend(status.leases.iter().map(String::as_str).chain(damaged.iter().copied()));
         } else {
-            wait_until_removed(hold, status.id)?;
+            wait_until_removed(manager, status.id)?;
         }
         reports.push(ChunkReport {
             state: if is_leased { "retired" } else { "removed" }.into(),
@@ -117,11 +125,11 @@ fn remove(hold: &Hold, notes: &Notes, selected: &[ChunkStatus]) -> CommandResult
 }
 
 /// Waits until a chunk is removed. The timeout restarts as long as other removals make progress.
-fn wait_until_removed(hold: &Hold, id: ChunkId) -> CommandResult<()> {
+fn wait_until_removed(manager: &DataManagerImpl, id: ChunkId) -> CommandResult<()> {
     loop {
-        let removed = hold.totals().removed;
-        match hold.wait_gone(id, REMOVAL_TIMEOUT) {
-            Err(error) if error.kind() == ErrorKind::TimedOut && hold.totals().removed > removed => {}
+        let removed = manager.totals().removed;
+        match manager.wait_gone(id, REMOVAL_TIMEOUT) {
+            Err(error) if error.kind() == ErrorKind::TimedOut && manager.totals().removed > removed => {}
             result => return Ok(result?),
         }
     }

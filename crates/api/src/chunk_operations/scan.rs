@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::ValueEnum;
 use cli::args::StateName;
 use cli::terminal::notes::Notes;
-use data_manager::Hold;
+use data_manager::DataManagerImpl;
 use data_manager::status::ChunkStatus;
 use quantity::counted;
 
@@ -27,15 +27,15 @@ pub(crate) fn wait_for_scan(work: &OperationContext) {
 
 /// Like [`wait_for_scan`], with a custom timeout.
 pub(crate) fn wait_for_scan_within(
-    OperationContext { hold, notes, pending_downloads: wishes, .. }: &OperationContext,
+    OperationContext { manager, notes, pending_downloads: wishes, .. }: &OperationContext,
     timeout: Duration,
 ) {
-    let is_scanned = hold.wait_looked(timeout);
-    let chunks = if wishes.is_some() { hold.list_chunks() } else { Vec::new() };
+    let is_scanned = manager.wait_looked(timeout);
+    let chunks = if wishes.is_some() { manager.list_chunks() } else { Vec::new() };
     if chunks.len() <= RESCAN_CHUNKS_MAX {
         // Recheck the chunks' files on disk. An error is ignored, because it means that the data manager is closed and
         // has nothing to check.
-        drop(chunk_worker::verify_chunks(hold, chunks));
+        drop(chunk_worker::verify_chunks(manager, chunks));
     }
     if !is_scanned {
         notes.note(
@@ -46,9 +46,9 @@ pub(crate) fn wait_for_scan_within(
 }
 
 /// Returns the status of every local or desired chunk, including the partial chunks of interrupted downloads.
-pub(crate) fn all_statuses(hold: &Hold) -> Vec<ChunkStatus> {
-    let mut statuses = hold.statuses();
-    statuses.extend(hold.partial_chunks());
+pub(crate) fn all_statuses(manager: &DataManagerImpl) -> Vec<ChunkStatus> {
+    let mut statuses = manager.statuses();
+    statuses.extend(manager.partial_chunks());
     statuses
 }
 

@@ -9,7 +9,7 @@ use data_manager::dataset::Dataset;
 use data_manager::lease::{LEASE_OWNER_BYTES_MAX, Lease, LeaseStatus};
 use data_manager::status::{ChunkState, ChunkStatus};
 use data_manager::suggestion::nearest;
-use data_manager::{ChunkRef, Hold};
+use data_manager::{ChunkRef, DataManagerImpl};
 use host::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -55,13 +55,13 @@ pub struct FileSelection {
 impl FileSelection {
     /// Finds the chunk files that match a `FileQuery`, and pins their chunks. Fails if the dataset has no local chunks,
     /// or if no chunk in the block range has any of the requested tables.
-    pub fn find(hold: &Hold, query: FileQuery<'_>) -> CommandResult<FileSelection> {
+    pub fn find(manager: &DataManagerImpl, query: FileQuery<'_>) -> CommandResult<FileSelection> {
         let FileQuery { dataset, blocks, tables } = query;
-        let view = hold.find_range(dataset.id, blocks.cloned().unwrap_or(0..u64::MAX));
-        if view.chunks.is_empty() && hold.coverage(dataset.id).is_empty() {
-            return Err(dataset_not_found(hold, dataset));
+        let view = manager.find_range(dataset.id, blocks.cloned().unwrap_or(0..u64::MAX));
+        if view.chunks.is_empty() && manager.coverage(dataset.id).is_empty() {
+            return Err(dataset_not_found(manager, dataset));
         }
-        hold.note_dataset(dataset.text());
+        manager.note_dataset(dataset.text());
         let mut selection = FileSelection { files: Vec::new(), chunks: Vec::new(), gaps: Vec::new() };
         let mut other_names = Vec::new();
         for chunk in drop_covered_chunks(view.chunks, dataset)? {
@@ -102,12 +102,12 @@ impl FileSelection {
     /// `FileReport`.
     pub fn lease(
         &mut self,
-        hold: &Hold,
+        manager: &DataManagerImpl,
         name: &str,
         owner: &str,
         lifetime: Duration,
     ) -> CommandResult<Lease> {
-        let lease = hold.lease(name, owner, &self.chunks, lifetime)?;
+        let lease = manager.lease(name, owner, &self.chunks, lifetime)?;
         for file in &mut self.files {
             file.lease = Some(lease.name.clone());
         }
@@ -138,14 +138,14 @@ fn drop_covered_chunks(mut chunks: Vec<ChunkRef>, dataset: &Dataset) -> CommandR
 
 /// After `lease` has ended, waits until the chunks that only it kept on disk are removed, so that the next command does
 /// not see them. Gives up as soon as one removal times out.
-pub(crate) fn wait_for_freed(hold: &Hold, lease: &Lease) {
+pub(crate) fn wait_for_freed(manager: &DataManagerImpl, lease: &Lease) {
     const REMOVAL_TIME_MAX: Duration = Duration::from_secs(10);
     let is_freed = |status: &ChunkStatus| {
         status.state != ChunkState::Ready && !status.is_wanted && status.leases.is_empty()
     };
     for id in lease.chunks.iter() {
-        if hold.status(*id).is_some_and(|status| is_freed(&status))
-            && hold.wait_gone(*id, REMOVAL_TIME_MAX).is_err()
+        if manager.status(*id).is_some_and(|status| is_freed(&status))
+            && manager.wait_gone(*id, REMOVAL_TIME_MAX).is_err()
         {
             // A chunk's removal has timed out, so stop waiting. Chunks that the ended lease leaves on disk are removed
             // when the data manager is next opened.
@@ -169,8 +169,8 @@ pub fn sanitize_owner(text: &str) -> String {
 }
 
 /// Returns the lease (a time-limited pin on chunks) with this name, or an error that suggests a similar name.
-pub fn find_lease(hold: &Hold, name: &str) -> CommandResult<LeaseStatus> {
-    let statuses = hold.leases();
+pub fn find_lease(manager: &DataManagerImpl, name: &str) -> CommandResult<LeaseStatus> {
+    let statuses = manager.leases();
     let names: Vec<String> = statuses.iter().map(|status| status.lease.name.clone()).collect();
     statuses.into_iter().find(|status| status.lease.name == name).ok_or_else(|| {
         let known: Vec<&str> = names.iter().map(String::as_str).collect();

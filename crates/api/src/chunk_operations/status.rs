@@ -1,6 +1,6 @@
 //! The status report of the data manager: its health conditions, chunks, data directories and sources.
 
-use data_manager::Hold;
+use data_manager::DataManagerImpl;
 use data_manager::data_chunk::hex_id;
 use data_manager::status::{ChunkState, ChunkStatus, DataDirStatus, SourceStatus, Totals};
 use quantity::milliseconds;
@@ -93,21 +93,21 @@ pub struct SourceReport {
 
 impl StatusReport {
     /// Builds the report from the current state of the data manager.
-    pub fn collect(hold: &Hold, health: &Health) -> StatusReport {
-        let totals = hold.totals();
-        let data_dirs = hold.data_dirs();
-        let sources = hold.sources();
-        let conditions = health.conditions(hold);
-        let mut missing: Vec<ChunkStatus> = hold.statuses_unready();
+    pub fn collect(manager: &DataManagerImpl, health: &Health) -> StatusReport {
+        let totals = manager.totals();
+        let data_dirs = manager.data_dirs();
+        let sources = manager.sources();
+        let conditions = health.conditions(manager);
+        let mut missing: Vec<ChunkStatus> = manager.statuses_unready();
         missing.retain(is_missing);
         missing.sort_by_key(sort_key);
         StatusReport {
             is_well: conditions.is_empty(),
             troubles: conditions,
             warnings: health.components().map_or_default(|components| components.warnings()),
-            chunks: ChunkCounts::new(&totals, &hold.partial_chunks()),
+            chunks: ChunkCounts::new(&totals, &manager.partial_chunks()),
             data_dirs: data_dirs.iter().map(DataDirReport::new).collect(),
-            datasets: hold.datasets().iter().map(|id| DatasetCoverage::new(hold, id)).collect(),
+            datasets: manager.datasets().iter().map(|id| DatasetCoverage::new(manager, id)).collect(),
             missing_chunks: missing.len(),
             missing: missing.iter().take(ROWS_MAX).map(ChunkReport::new).collect(),
             sources: sources.into_iter().map(SourceReport::new).collect(),
@@ -156,11 +156,11 @@ impl DataDirReport {
 
 impl DatasetCoverage {
     /// Reports the locally available block ranges of the dataset with this id.
-    pub fn new(hold: &Hold, dataset: &[u8; 32]) -> DatasetCoverage {
-        let ranges = hold.coverage(*dataset);
+    pub fn new(manager: &DataManagerImpl, dataset: &[u8; 32]) -> DatasetCoverage {
+        let ranges = manager.coverage(*dataset);
         DatasetCoverage {
             dataset_id: hex_id(dataset),
-            dataset_name: hold.dataset_name(*dataset),
+            dataset_name: manager.dataset_name(*dataset),
             blocks: ranges.iter().take(ROWS_MAX).map(BlocksReport::from).collect(),
             ranges: ranges.len(),
         }

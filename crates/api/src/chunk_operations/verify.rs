@@ -10,7 +10,7 @@ use cli::process::exit::{CommandError, CommandResult, Exit};
 use cli::process::runtime::current_thread_runtime;
 use cli::terminal::notes::Notes;
 use cli::terminal::progress::DownloadProgress;
-use data_manager::Hold;
+use data_manager::DataManagerImpl;
 use data_manager::data_chunk::{ChunkId, hex_id, parse_hex_id};
 use data_manager::status::ChunkState;
 use data_manager::verify::{Verification, Verify, VerifyProgress, VerifyReport};
@@ -61,23 +61,23 @@ impl Operation for VerifyArguments {
     type Report = VerifyOutcome;
 
     fn run(&self, work: &OperationContext, _: &mut RowSink<'_, ()>) -> CommandResult<VerifyOutcome> {
-        let hold = &work.hold;
+        let manager = &work.manager;
         let notes = &work.notes;
-        if hold.list_chunks().is_empty() {
+        if manager.list_chunks().is_empty() {
             wait_for_scan(work);
         }
-        let all_ids = hold.list_chunks().into_iter().collect();
+        let all_ids = manager.list_chunks().into_iter().collect();
         let chunks = self
             .ids
             .iter()
             .map(|prefix| prefix.resolve(&all_ids))
             .collect::<CommandResult<Vec<ChunkId>>>()?;
         let options = Verify { chunks, bytes_per_second_max: self.rate, ..Verify::default() };
-        let report = wait_for_verification(work, hold.verify(options)?)?;
+        let report = wait_for_verification(work, manager.verify(options)?)?;
         let (tracker, end) = wait_for_repairs(work, &report)?;
-        warn_unreachable_chunks(&hold.statuses(), notes);
+        warn_unreachable_chunks(&manager.statuses(), notes);
         print_summary(notes, &report);
-        let damaged = damaged_chunks(hold, &report, &tracker);
+        let damaged = damaged_chunks(manager, &report, &tracker);
         work.close();
         warn_quarantined_chunks(work);
         let stopped = if let DownloadEnd::Stopped(exit) = end { Some(exit) } else { None };
@@ -134,19 +134,19 @@ fn wait_for_repairs(
     work: &OperationContext,
     report: &VerifyReport,
 ) -> CommandResult<(DownloadTracker, DownloadEnd)> {
-    let hold = &work.hold;
-    let is_fetched = |id: &ChunkId| hold.status(*id).is_some_and(|status| status.is_wanted);
+    let manager = &work.manager;
+    let is_fetched = |id: &ChunkId| manager.status(*id).is_some_and(|status| status.is_wanted);
     let ids: Vec<ChunkId> = report.damaged.iter().map(|&(id, _)| id).filter(is_fetched).collect();
     loop {
         let wanted = WantedChunks {
             chunks: ids.iter().map(|id| (*id, None)).collect(),
             retry_limit: RetryLimit::Timeout(RETRY_TIMEOUT),
         };
-        let fetched_bytes = hold.totals().fetched_bytes;
+        let fetched_bytes = manager.totals().fetched_bytes;
         let (tracker, end) = wait_for_downloads(work, wanted, Some(RETRY_TIMEOUT), || Ok(()))?;
         // On a disk that accepts no more writes, downloads neither fail nor finish. So stop waiting for them once a
         // whole timeout has passed without any downloaded bytes.
-        if end != DownloadEnd::TimedOut || hold.totals().fetched_bytes == fetched_bytes {
+        if end != DownloadEnd::TimedOut || manager.totals().fetched_bytes == fetched_bytes {
             return Ok((tracker, end));
         }
     }
@@ -169,9 +169,9 @@ fn print_summary(notes: &Notes, report: &VerifyReport) {
 
 /// Reports the chunks that were quarantined, now or earlier, and are still missing. The request to download such a
 /// chunk again does not survive a restart.
-fn warn_quarantined_chunks(OperationContext { hold, settings, notes, .. }: &OperationContext) {
+fn warn_quarantined_chunks(OperationContext { manager, settings, notes, .. }: &OperationContext) {
     let ids: BTreeSet<ChunkId> = settings.data_dirs().iter().flat_map(|dir| quarantined_ids(dir)).collect();
-    let is_here = |id: &ChunkId| hold.status(*id).is_some_and(|status| status.state == ChunkState::Ready);
+    let is_here = |id: &ChunkId| manager.status(*id).is_some_and(|status| status.state == ChunkState::Ready);
     let absent: Vec<String> = ids.iter().filter(|id| !is_here(id)).map(hex_id).collect();
     if absent.is_empty() {
         return;
@@ -192,12 +192,12 @@ fn quarantined_ids(data_dir: &Path) -> Vec<ChunkId> {
 }
 
 pub(crate) fn damaged_chunks(
-    hold: &Hold,
+    manager: &DataManagerImpl,
     report: &VerifyReport,
     tracker: &DownloadTracker,
 ) -> Vec<DamagedChunk> {
     let is_remote = |id: &ChunkId| {
-        let source = hold.status(*id).and_then(|status| status.source);
+        let source = manager.status(*id).and_then(|status| status.source);
         source.is_some_and(|source| !source.starts_with("file:"))
     };
     let repair_error = |id: &ChunkId| match tracker.given_up().get(id) {

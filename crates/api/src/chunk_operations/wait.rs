@@ -7,7 +7,7 @@ use chunk_worker::{RETRY_TIMEOUT, RetryLimit, WantedChunks, chunks_of, verify_ch
 use cli::args::WaitArguments;
 use cli::process::exit::{CommandError, CommandResult, Exit};
 use cli::text::block_range::{format_block_range, format_block_ranges};
-use data_manager::Hold;
+use data_manager::DataManagerImpl;
 use data_manager::data_chunk::ChunkId;
 use data_manager::status::{ChunkState, ChunkStatus};
 use quantity::counted;
@@ -21,12 +21,12 @@ impl Operation for WaitArguments {
     type Report = ();
 
     fn run(&self, work: &OperationContext, _: &mut RowSink<'_, ()>) -> CommandResult<()> {
-        let hold = &work.hold;
+        let manager = &work.manager;
         let dataset = &self.dataset;
         let blocks = &self.blocks;
-        verify_chunks(hold, chunks_of(hold, dataset.id, Some(blocks)))?;
-        let gaps = hold.find_range(dataset.id, blocks.clone()).gaps;
-        let downloading = downloads_in_gaps(hold, self, &gaps);
+        verify_chunks(manager, chunks_of(manager, dataset.id, Some(blocks)))?;
+        let gaps = manager.find_range(dataset.id, blocks.clone()).gaps;
+        let downloading = downloads_in_gaps(manager, self, &gaps);
         let is_downloading =
             |gap: &Range<u64>| downloading.iter().any(|status| overlaps(&status.block_range, gap));
         let uncovered: Vec<_> = gaps.into_iter().filter(|gap| !is_downloading(gap)).collect();
@@ -40,7 +40,7 @@ impl Operation for WaitArguments {
             );
         }
         wait_for(work, self, downloading)?;
-        let view = hold.find_range(dataset.id, blocks.clone());
+        let view = manager.find_range(dataset.id, blocks.clone());
         let range = format_block_range(blocks);
         let chunks = counted(view.chunks.len(), "chunk");
         work.notes.note(&format!("blocks {range} of {dataset} are available locally, in {chunks}"));
@@ -50,8 +50,12 @@ impl Operation for WaitArguments {
 
 /// Returns the chunks that are still to be downloaded and overlap `gaps`, the unreadable parts of the requested block
 /// range.
-fn downloads_in_gaps(hold: &Hold, arguments: &WaitArguments, gaps: &[Range<u64>]) -> Vec<ChunkStatus> {
-    let mut statuses = hold.statuses();
+fn downloads_in_gaps(
+    manager: &DataManagerImpl,
+    arguments: &WaitArguments,
+    gaps: &[Range<u64>],
+) -> Vec<ChunkStatus> {
+    let mut statuses = manager.statuses();
     statuses.retain(|status| {
         status.dataset_id == arguments.dataset.id
             && status.is_wanted
@@ -72,7 +76,7 @@ fn wait_for(
         downloading.into_iter().map(|status| (status.id, status.bytes_total)).collect();
     let wanted = WantedChunks { chunks, retry_limit: RetryLimit::Timeout(RETRY_TIMEOUT) };
     let (tracker, end) = wait_for_downloads(work, wanted, arguments.timeout, || Ok(()))?;
-    let gaps = work.hold.find_range(arguments.dataset.id, arguments.blocks.clone()).gaps;
+    let gaps = work.manager.find_range(arguments.dataset.id, arguments.blocks.clone()).gaps;
     if gaps.is_empty() {
         return Ok(());
     }

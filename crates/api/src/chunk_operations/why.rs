@@ -3,7 +3,7 @@
 use cli::args::WhyArguments;
 use cli::process::exit::{CommandError, CommandResult, Exit};
 use cli::text::id_prefix::IdPrefix;
-use data_manager::Hold;
+use data_manager::DataManagerImpl;
 use data_manager::dataset::Dataset;
 use data_manager::status::ChunkStatus;
 
@@ -19,20 +19,20 @@ impl Operation for WhyArguments {
 
     fn run(
         &self,
-        OperationContext { hold, .. }: &OperationContext,
+        OperationContext { manager, .. }: &OperationContext,
         _: &mut RowSink<'_, ()>,
     ) -> CommandResult<Vec<ChunkReport>> {
         let subject = Subject::parse(self)?;
         // The startup scan pins each chunk for a moment, and may find that it is gone.
-        if hold.list_chunks().len() <= RESCAN_CHUNKS_MAX {
-            hold.wait_looked(SCAN_TIMEOUT);
+        if manager.list_chunks().len() <= RESCAN_CHUNKS_MAX {
+            manager.wait_looked(SCAN_TIMEOUT);
         }
         let statuses = match subject {
-            Subject::Chunk(prefix) => vec![find_by_prefix(hold, &prefix)?],
+            Subject::Chunk(prefix) => vec![find_by_prefix(manager, &prefix)?],
             Subject::Block(dataset, block) => {
-                let statuses = chunks_containing(hold, &dataset, block);
+                let statuses = chunks_containing(manager, &dataset, block);
                 if statuses.is_empty() {
-                    return Err(block_not_found(hold, &dataset, block));
+                    return Err(block_not_found(manager, &dataset, block));
                 }
                 statuses
             }
@@ -66,8 +66,8 @@ impl Subject {
 }
 
 /// Returns the status of the only chunk whose id starts with `prefix`. Fails if none or several match.
-pub fn find_by_prefix(hold: &Hold, prefix: &IdPrefix) -> CommandResult<ChunkStatus> {
-    let statuses = all_statuses(hold);
+pub fn find_by_prefix(manager: &DataManagerImpl, prefix: &IdPrefix) -> CommandResult<ChunkStatus> {
+    let statuses = all_statuses(manager);
     let id = prefix.resolve(&statuses.iter().map(|status| status.id).collect())?;
     let status = statuses.into_iter().find(|status| status.id == id);
     status.ok_or_else(|| CommandError::new(Exit::NotFound, "the chunk was just removed"))

@@ -115,7 +115,7 @@ impl fmt::Display for HealthCondition {
     }
 }
 
-pub(crate) fn hold_conditions(
+pub(crate) fn manager_conditions(
     totals: &Totals,
     dirs: &[DataDirStatus],
     sources: &[SourceStatus],
@@ -174,7 +174,7 @@ mod tests {
     use super::*;
 
     fn codes(totals: &Totals, dirs: &[DataDirStatus], sources: &[SourceStatus]) -> Vec<Cow<'static, str>> {
-        hold_conditions(totals, dirs, sources).into_iter().map(|condition| condition.code).collect()
+        manager_conditions(totals, dirs, sources).into_iter().map(|condition| condition.code).collect()
     }
 
     fn dir(paused: Option<&str>, until_restart: bool) -> DataDirStatus {
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_hold_has_no_conditions() {
+    fn a_busy_manager_has_no_conditions() {
         let mut totals = Totals::default();
         totals.ready = 9;
         totals.queued = 1;
@@ -199,7 +199,7 @@ mod tests {
         totals.retired = 3;
         // A damaged chunk that has been repaired is not a condition.
         totals.damaged = 1;
-        assert_eq!(hold_conditions(&totals, &[dir(None, false)], &[]), []);
+        assert_eq!(manager_conditions(&totals, &[dir(None, false)], &[]), []);
     }
 
     #[test]

@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, Weak};
 
-use data_manager::Hold;
+use data_manager::DataManagerImpl;
 use host::{Clock, locked};
 
-use crate::health::condition::{HealthCondition, hold_conditions};
+use crate::health::condition::{HealthCondition, manager_conditions};
 use crate::health::fleet_view::FleetView;
 use crate::reports::alerts::AlertRuleReport;
 use crate::reports::table::{PlannedTable, StreamsReport};
@@ -60,8 +60,8 @@ impl Health {
     }
 
     /// Returns the current health conditions. In a server, each also says how long it has lasted.
-    pub fn conditions(&self, hold: &Hold) -> Vec<HealthCondition> {
-        let mut conditions = hold_conditions(&hold.totals(), &hold.data_dirs(), &hold.sources());
+    pub fn conditions(&self, manager: &DataManagerImpl) -> Vec<HealthCondition> {
+        let mut conditions = manager_conditions(&manager.totals(), &manager.data_dirs(), &manager.sources());
         if let Some(fleet_health) = self.fleet.fleet_health() {
             conditions.extend(fleet_view::fleet_conditions(&fleet_health));
         }

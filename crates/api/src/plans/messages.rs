@@ -7,7 +7,7 @@ use cli::terminal::output::OutputWriter;
 use quantity::counted;
 use rtrans::Reader;
 use sealer::FileKind;
-use sealer::{Error, Manifest, Misfits, Plan, Retain, Untaken};
+use sealer::{Error, Manifest, Misfits, Plan, Retain, UnmappedValues};
 use serde::Serialize;
 
 /// Warns if a plan loses data: it trims sealed records from the log, and no table keeps them whole.
@@ -29,9 +29,9 @@ pub fn report_misfits(notes: &Notes, misfits: Option<&Misfits>, outcome: &str) {
 }
 
 /// Reports the record values that were left out of a newly sealed chunk, because the plan maps them to no column.
-pub fn report_dropped_values(notes: &Notes, untaken: &Untaken) {
+pub fn report_dropped_values(notes: &Notes, unmapped: &UnmappedValues) {
     notes.note(&format!(
-        "{untaken}; the chunk lacks these values: add columns for them, or a table with columns = \"raw\""
+        "{unmapped}; the chunk lacks these values: add columns for them, or a table with columns = \"raw\""
     ));
 }
 

@@ -5,7 +5,7 @@ use cli::terminal::output::or_none;
 use host::Clock;
 use rtrans::{Reader, TransId};
 use schemars::JsonSchema;
-use sealer::{Finality, Misfits, Plan, SealState, Store, Trial, Why};
+use sealer::{Finality, Misfits, Plan, SealState, Store, Validation, Why};
 use serde::Serialize;
 
 use crate::plans::messages::unconfirmed_message;
@@ -53,24 +53,24 @@ pub fn seal_progress(plan: &Plan, log: &Reader, store: &Store) -> CommandResult<
             .push(format!("{records} records cannot be assigned to a block, the first is {first}: {reason}"));
     }
 
-    let trial = match diagnosis.state {
+    let validation = match diagnosis.state {
         SealState::Halted(_) => None,
-        _ => sealer::trial(plan, log, store, &diagnosis)?,
+        _ => sealer::dry_run(plan, log, store, &diagnosis)?,
     };
-    let tried_records = trial.as_ref().map_or(0, |trial| trial.records);
-    let misfits = trial.as_ref().and_then(|trial| trial.misfits.as_ref());
+    let tried_records = validation.as_ref().map_or(0, |validation| validation.records);
+    let misfits = validation.as_ref().and_then(|validation| validation.misfits.as_ref());
     let tried_rejected = misfits.map_or(0, |misfits| misfits.records);
     if let Some(misfits) = misfits {
         let kinds = misfits.kinds.iter().map(|kind| format!("record {}: {}", kind.first, kind.reason));
         let kinds = kinds.collect::<Vec<_>>().join("; ");
         reasons.push(format!("{tried_rejected} of {tried_records} records would be rejected: {kinds}"));
-    } else if let Some(doubt) = trial.as_ref().and_then(Trial::doubt) {
+    } else if let Some(doubt) = validation.as_ref().and_then(Validation::doubt) {
         reasons.push(doubt);
     }
-    if let Some(Trial { untaken, .. }) = trial
-        && !untaken.is_empty()
+    if let Some(Validation { unmapped, .. }) = validation
+        && !unmapped.is_empty()
     {
-        reasons.push(untaken.to_string());
+        reasons.push(unmapped.to_string());
     }
 
     Ok(SealProgressReport {

@@ -4,7 +4,7 @@
 
 use cli::process::exit::{CommandError, Exit};
 use cli::text::block_range::format_block_ranges;
-use data_manager::Hold;
+use data_manager::DataManagerImpl;
 use data_manager::data_chunk::hex_id;
 use data_manager::dataset::Dataset;
 use data_manager::status::ChunkStatus;
@@ -13,18 +13,22 @@ use quantity::show_duration;
 use crate::reports::chunk::{is_reachable, state_name};
 
 /// Returns the chunks that contain a block, including partially downloaded ones.
-pub(crate) fn chunks_containing(hold: &Hold, dataset: &Dataset, block: u64) -> Vec<ChunkStatus> {
+pub(crate) fn chunks_containing(
+    manager: &DataManagerImpl,
+    dataset: &Dataset,
+    block: u64,
+) -> Vec<ChunkStatus> {
     let has_block =
         |status: &ChunkStatus| status.dataset_id == dataset.id && status.block_range.contains(&block);
-    let mut statuses = hold.why(dataset.id, block);
-    statuses.extend(hold.partial_chunks().into_iter().filter(has_block));
+    let mut statuses = manager.why(dataset.id, block);
+    statuses.extend(manager.partial_chunks().into_iter().filter(has_block));
     statuses
 }
 
 /// Builds the error for a missing block. The hint gives the state of its chunk, or else the nearest available ranges.
-pub(crate) fn block_not_found(hold: &Hold, dataset: &Dataset, block: u64) -> CommandError {
+pub(crate) fn block_not_found(manager: &DataManagerImpl, dataset: &Dataset, block: u64) -> CommandError {
     let message = format!("block {block} of {dataset} is not available locally");
-    let chunks = chunks_containing(hold, dataset, block);
+    let chunks = chunks_containing(manager, dataset, block);
     if let Some(status) = chunks.iter().find(|status| is_reachable(status)).or(chunks.first()) {
         let mut reason = vec![format!("chunk {} is {}", hex_id(&status.id), state_name(status.state))];
         match &status.last_error {
@@ -43,9 +47,9 @@ pub(crate) fn block_not_found(hold: &Hold, dataset: &Dataset, block: u64) -> Com
         return CommandError::new(Exit::NotFound, message).hint(reason.join(", "));
     }
 
-    let mut coverage = hold.coverage(dataset.id);
+    let mut coverage = manager.coverage(dataset.id);
     if coverage.is_empty() {
-        return dataset_not_found(hold, dataset);
+        return dataset_not_found(manager, dataset);
     }
     let distance = |range: &std::ops::Range<u64>| {
         if range.start > block { range.start - block } else { block.saturating_sub(range.end) }
@@ -56,9 +60,9 @@ pub(crate) fn block_not_found(hold: &Hold, dataset: &Dataset, block: u64) -> Com
 }
 
 /// Builds the error for a dataset without any local chunk.
-pub(crate) fn dataset_not_found(hold: &Hold, dataset: &Dataset) -> CommandError {
+pub(crate) fn dataset_not_found(manager: &DataManagerImpl, dataset: &Dataset) -> CommandError {
     const SHOWN_MAX: usize = 5;
-    let datasets = hold.datasets();
+    let datasets = manager.datasets();
     let failure = CommandError::new(Exit::NotFound, format!("the dataset {dataset} has no local chunks"));
     match dataset.near_name(&datasets) {
         Some(name) => failure.hint(format!("did you mean {name:?}?")),
@@ -66,7 +70,7 @@ pub(crate) fn dataset_not_found(hold: &Hold, dataset: &Dataset) -> CommandError 
         None => {
             let shown = datasets.iter().take(SHOWN_MAX);
             let shown: Vec<_> =
-                shown.map(|id| hold.dataset_name(*id).unwrap_or_else(|| hex_id(id))).collect();
+                shown.map(|id| manager.dataset_name(*id).unwrap_or_else(|| hex_id(id))).collect();
             let more = if datasets.len() > SHOWN_MAX { " and others" } else { "" };
             failure.hint(format!("local datasets: {}{more}", shown.join(", ")))
         }

@@ -46,8 +46,12 @@ fn place(script: impl Fn(&str, &[u8]) -> Reply + Send + Sync + 'static) -> Remot
         [("AWS_ALLOW_HTTP", "true"), ("AWS_ACCESS_KEY_ID", "id"), ("AWS_SECRET_ACCESS_KEY", "key")];
     let settings =
         Settings::from_variables(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
-    let reach = Reach { endpoint: Some(endpoint), answer_max: Some(TIMEOUT), ..Reach::default() };
-    RemotePlace::open(&Url::parse("s3://bucket/p").unwrap(), &settings, &reach, OutageRetry::default())
+    let connection = ConnectionSettings {
+        endpoint: Some(endpoint),
+        answer_max: Some(TIMEOUT),
+        ..ConnectionSettings::default()
+    };
+    RemotePlace::open(&Url::parse("s3://bucket/p").unwrap(), &settings, &connection, OutageRetry::default())
         .unwrap()
 }
 

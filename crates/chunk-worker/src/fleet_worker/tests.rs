@@ -15,7 +15,7 @@ fn a_worker_asks_for_what_concerns_it_alone() {
         fleet.simulate_interval().unwrap();
     }
     let known = |fleet: &SimulatedFleet| fleet.worker.stores.values().flat_map(ManifestCache::iter).count();
-    assert_eq!(fleet.hold.list_chunks().len(), known(&fleet));
+    assert_eq!(fleet.manager.list_chunks().len(), known(&fleet));
     assert!((10..=30).contains(&known(&fleet)), "{} of 600 chunks in three copies", known(&fleet));
 
     let rounds = 50;
@@ -30,7 +30,7 @@ fn a_worker_asks_for_what_concerns_it_alone() {
     assert!(plans >= rounds - 2, "{plans} plans");
     println!("{} requests for 100 plans", asked * 100 / plans);
     assert!(asked <= 5 * plans, "{asked} requests for {plans} plans");
-    assert_eq!(fleet.hold.list_chunks().len(), known(&fleet));
+    assert_eq!(fleet.manager.list_chunks().len(), known(&fleet));
 }
 
 #[test]
@@ -85,10 +85,10 @@ fn a_worker_that_serves_a_bucket_learns_by_one_request_what_a_plan_changes() {
 fn chunks_that_were_here_before_the_fleet_count_and_leave() {
     let (mut fleet, _dir) = fleet(4, 40);
     for manifest in fleet.chain.manifests() {
-        fleet.hold.download_chunk(descriptor("same://fleet", manifest).unwrap()).unwrap();
+        fleet.manager.download_chunk(descriptor("same://fleet", manifest).unwrap()).unwrap();
     }
-    for status in fleet.hold.statuses_unready() {
-        fleet.hold.wait_chunk(status.id, Duration::from_mins(1)).unwrap();
+    for status in fleet.manager.statuses_unready() {
+        fleet.manager.wait_chunk(status.id, Duration::from_mins(1)).unwrap();
     }
     fleet.simulate_interval().unwrap();
     let heartbeat = fleet.fleet_store().heartbeat_of("real").unwrap().unwrap();
@@ -97,6 +97,6 @@ fn chunks_that_were_here_before_the_fleet_count_and_leave() {
     for _ in 0..20 {
         fleet.simulate_interval().unwrap();
     }
-    let here = fleet.hold.list_chunks().len();
+    let here = fleet.manager.list_chunks().len();
     assert!((25..=35).contains(&here), "{here} of 40 chunks in three copies at four workers");
 }

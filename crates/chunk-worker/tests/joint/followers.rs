@@ -10,7 +10,7 @@ use data_manager::data_chunk::{ChunkId, dataset_id, hex_id};
 use data_manager::data_source::{
     BoxFuture, DataSource, FetchRequest, FetchResponse, SourceError, SourceErrorKind,
 };
-use data_manager::{Hold, Options, Parts};
+use data_manager::{DataManagerImpl, Options, Parts};
 use host::sim::SimDisk;
 use tokio::runtime::Runtime;
 
@@ -71,10 +71,10 @@ pub(crate) fn follower(world: &World, gate: &Gate, number: usize) {
 fn follow(world: &World, gate: &Gate, sim: &SimDisk, has_log: bool) -> Option<Start> {
     let files =
         Arc::new(Files { objects: Arc::clone(&world.bucket.objects), is_calm: world.state().is_calm });
-    let (runtime, hold) = open_hold(sim, &files);
+    let (runtime, manager) = open_manager(sim, &files);
     let chain = ManifestChain::of(&world.bucket.store_behind(gate));
     let retention_guard = has_log.then(|| RetentionGuard::with_reader(world.reader(), CONSUMER).unwrap());
-    let mut follower = Follower::new(&hold, following(), Some(chain), retention_guard);
+    let mut follower = Follower::new(&manager, following(), Some(chain), retention_guard);
     let starts = world.before().starts;
     loop {
         let before = world.before();
@@ -82,17 +82,17 @@ fn follow(world: &World, gate: &Gate, sim: &SimDisk, has_log: bool) -> Option<St
         if before.starts != starts {
             return Some(Start::Cold);
         }
-        match runtime.block_on(catch_up(&mut follower, &hold, &files)) {
+        match runtime.block_on(catch_up(&mut follower, &manager, &files)) {
             Ok(_) if gate.is_hit() => {}
             Ok(waiting) => {
                 assert!(
                     !waiting.iter().any(|id| dead.contains(&hex(id))),
                     "a hold waits for a replaced chunk"
                 );
-                expect_no_overlap(&hold);
+                expect_no_overlap(&manager);
                 world.count("whole holds", waiting.is_empty().into());
                 if files.is_calm {
-                    expect_live_chunks(world, &hold);
+                    expect_live_chunks(world, &manager);
                 }
             }
             Err(error) => {
@@ -106,12 +106,12 @@ fn follow(world: &World, gate: &Gate, sim: &SimDisk, has_log: bool) -> Option<St
     }
 }
 
-pub(crate) fn open_hold(sim: &SimDisk, files: &Arc<Files>) -> (Runtime, Hold) {
+pub(crate) fn open_manager(sim: &SimDisk, files: &Arc<Files>) -> (Runtime, DataManagerImpl) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let sources = vec![("memory".to_owned(), Arc::clone(files) as Arc<dyn DataSource>)];
     let parts =
         Parts { disks: vec![sim.disk()], sources, runtime: Some(runtime.handle().clone()), clock: None };
-    (runtime, Hold::open_with(Options::new("/sim"), parts).unwrap())
+    (runtime, DataManagerImpl::open_with(Options::new("/sim"), parts).unwrap())
 }
 
 pub(crate) fn following() -> FollowerConfig {
@@ -124,7 +124,11 @@ pub(crate) fn following() -> FollowerConfig {
 }
 
 /// Repeats rounds until only withheld chunks are missing, and returns these.
-async fn catch_up(follower: &mut Follower<'_>, hold: &Hold, files: &Files) -> Result<Vec<ChunkId>, Error> {
+async fn catch_up(
+    follower: &mut Follower<'_>,
+    manager: &DataManagerImpl,
+    files: &Files,
+) -> Result<Vec<ChunkId>, Error> {
     loop {
         let waiting = follower.round(&mut Deaf).await?;
         let coming: Vec<&ChunkId> = waiting.iter().filter(|id| !files.withholds(&hex(id)[..16])).collect();
@@ -132,27 +136,27 @@ async fn catch_up(follower: &mut Follower<'_>, hold: &Hold, files: &Files) -> Re
             return Ok(waiting);
         }
         for id in coming {
-            hold.chunk_ready(*id).await?;
+            manager.chunk_ready(*id).await?;
         }
     }
 }
 
-pub(crate) fn expect_no_overlap(hold: &Hold) {
-    let chunks = hold.list_chunks().into_iter().filter_map(|id| hold.get_chunk(id));
+pub(crate) fn expect_no_overlap(manager: &DataManagerImpl) {
+    let chunks = manager.list_chunks().into_iter().filter_map(|id| manager.get_chunk(id));
     let mut ranges: Vec<_> = chunks.map(|chunk| chunk.block_range()).collect();
     ranges.sort_by_key(|range| range.start);
     assert!(ranges.windows(2).all(|two| two[0].end <= two[1].start), "a hold has rows twice: {ranges:?}");
 }
 
-fn expect_live_chunks(world: &World, hold: &Hold) {
+fn expect_live_chunks(world: &World, manager: &DataManagerImpl) {
     let live: BTreeSet<String> =
         world.bucket.chain().live().iter().map(|chunk| chunk.chunk.clone()).collect();
     assert_eq!(
-        hold.list_chunks().iter().map(hex).collect::<BTreeSet<_>>(),
+        manager.list_chunks().iter().map(hex).collect::<BTreeSet<_>>(),
         live,
         "a hold equals the live chunks"
     );
-    assert!(live.is_empty() || hold.datasets() == [dataset_id("joint")]);
+    assert!(live.is_empty() || manager.datasets() == [dataset_id("joint")]);
 }
 
 /// Returns an id as manifests write it.

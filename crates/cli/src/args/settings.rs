@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use chunk_store::{Reach, Store};
+use chunk_store::{ConnectionSettings, Store};
 use data_manager::AwayDir;
 use data_manager::data_manager::Parts;
 use data_manager::data_source::DataSource;
@@ -47,14 +47,14 @@ impl Settings {
 
         // A data directory of `loghold serve DIR` keeps its data manager's files in a subdirectory. Opening the data
         // directory itself would wrongly show an empty, healthy cache.
-        let hold_dir = |dir: PathBuf| {
+        let manager_dir = |dir: PathBuf| {
             if dir.join(STREAMS_MARKER_FILE).is_file() && dir.join(HOLD_DIR).is_dir() {
                 dir.join(HOLD_DIR)
             } else {
                 dir
             }
         };
-        let data_dirs = data_dirs.into_iter().map(hold_dir).collect();
+        let data_dirs = data_dirs.into_iter().map(manager_dir).collect();
 
         let mut options = Options::new("");
         options.limits.bytes_per_second_max = arguments.limit_rate;
@@ -108,7 +108,7 @@ impl Settings {
     }
 
     /// Returns the options for opening the hold. Fails if no data directory is given.
-    pub fn hold_options(&self) -> CommandResult<Options> {
+    pub fn manager_options(&self) -> CommandResult<Options> {
         if self.data_dirs.is_empty() {
             return Err(CommandError::usage("no data directory is specified")
                 .hint(format!("use --data-dir DIR, or set {DATA_DIR_VARIABLE}")));
@@ -160,8 +160,8 @@ impl Settings {
 
     /// Returns the `Parts` (overrides of default components) for opening the hold. With `--allow-files`, they add the
     /// download source for `file://` URLs.
-    pub fn hold_parts(&self) -> Parts {
-        if self.global.allow_files { Settings::hold_parts_with_files() } else { Parts::default() }
+    pub fn manager_parts(&self) -> Parts {
+        if self.global.allow_files { Settings::manager_parts_with_files() } else { Parts::default() }
     }
 
     /// Returns whether chunk descriptors may refer to local files.
@@ -169,9 +169,9 @@ impl Settings {
         self.global.allow_files
     }
 
-    /// Like [`Settings::hold_parts`], but always with the `file://` source. For commands whose user names the source
+    /// Like [`Settings::manager_parts`], but always with the `file://` source. For commands whose user names the source
     /// explicitly.
-    pub fn hold_parts_with_files() -> Parts {
+    pub fn manager_parts_with_files() -> Parts {
         let file: Arc<dyn DataSource> = Arc::new(FileSource);
         Parts { sources: vec![("file".to_string(), file)], ..Parts::default() }
     }
@@ -188,10 +188,10 @@ impl Settings {
 
     /// Opens a store. `endpoint` overrides the endpoint from the environment.
     pub fn open_store_at(&self, url: &str, endpoint: Option<&str>) -> Result<Store, chunk_store::Error> {
-        let mut reach = Reach::default();
-        reach.endpoint = endpoint.map(str::to_owned);
-        reach.ca_files.clone_from(&self.options.ca_files);
-        Store::open_by(url, &reach)
+        let mut connection = ConnectionSettings::default();
+        connection.endpoint = endpoint.map(str::to_owned);
+        connection.ca_files.clone_from(&self.options.ca_files);
+        Store::open_by(url, &connection)
     }
 
     /// Returns the network options for commands that download from a URL without opening a data manager.
@@ -213,7 +213,7 @@ mod tests {
     fn the_command_line_wins_over_the_environment() {
         let given = GlobalArguments { data_dir: vec!["/one".into()], ..GlobalArguments::default() };
         let dirs = |settings: &Settings| {
-            let options = settings.hold_options().unwrap();
+            let options = settings.manager_options().unwrap();
             options.data_dirs.into_iter().map(|dir| dir.path).collect::<Vec<_>>()
         };
         assert_eq!(dirs(&resolved(&given, "/two")), [PathBuf::from("/one")]);
@@ -222,14 +222,14 @@ mod tests {
     }
 
     #[test]
-    fn without_a_data_directory_the_hold_is_not_opened() {
-        let failure = resolved(&GlobalArguments::default(), "").hold_options().unwrap_err();
+    fn without_a_data_directory_the_manager_is_not_opened() {
+        let failure = resolved(&GlobalArguments::default(), "").manager_options().unwrap_err();
         assert_eq!(failure.exit, Exit::Usage);
         assert!(failure.hint.unwrap().contains("--data-dir"));
     }
 
     #[test]
-    fn limits_reach_the_hold() {
+    fn limits_reach_the_manager() {
         let arguments = GlobalArguments {
             allow_private: true,
             limit_rate: Some(4_096),
@@ -239,7 +239,7 @@ mod tests {
             ..GlobalArguments::default()
         };
         let settings = resolved(&arguments, "/one");
-        let options = settings.hold_options().unwrap();
+        let options = settings.manager_options().unwrap();
         assert_eq!(options.network, Network::Private);
         assert_eq!(options.limits.bytes_per_second_max, Some(4_096));
         assert_eq!(options.limits.free_bytes_min, 7);

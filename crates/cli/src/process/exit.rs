@@ -189,7 +189,7 @@ impl From<chunk_worker::Error> for CommandError {
     fn from(error: chunk_worker::Error) -> CommandError {
         match error {
             chunk_worker::Error::Store(error) => error.into(),
-            chunk_worker::Error::Hold(error) => error.into(),
+            chunk_worker::Error::DataManagerImpl(error) => error.into(),
             chunk_worker::Error::Log(error) => error.into(),
             other => CommandError::new(Exit::Error, other.to_string()),
         }

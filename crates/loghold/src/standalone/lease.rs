@@ -14,7 +14,7 @@ const HEADINGS: [&str; 6] = ["NAME", "AGE", "ENDS IN", "CHUNKS", "HOLDS BACK", "
 pub(crate) fn run(command: &LeaseCommand, settings: Settings) -> CommandResult<Exit> {
     let context = Context::new(settings);
     let open =
-        if matches!(command, LeaseCommand::Ls) { Context::open_for_reading } else { Context::open_hold };
+        if matches!(command, LeaseCommand::Ls) { Context::open_for_reading } else { Context::open_manager };
     let reports = context.access(open)?.run(command)?;
     print_rows(context.settings.format, &HEADINGS, &reports, cells)
 }

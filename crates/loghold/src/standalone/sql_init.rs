@@ -36,7 +36,7 @@ pub(crate) fn run(arguments: &SqlInitArguments, settings: &Settings) -> CommandR
         };
         return print(|out| out.write_all(text.as_bytes()));
     }
-    settings.hold_options()?;
+    settings.manager_options()?;
     let dirs = settings.data_dirs().iter().map(absolute_dir).collect::<CommandResult<Vec<String>>>()?;
     let text = match arguments.engine {
         SqlEngine::Duckdb => duckdb_script(&dirs, std::env::var(FILES_VARIABLE).ok().as_deref()),

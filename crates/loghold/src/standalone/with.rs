@@ -22,7 +22,7 @@ use cli::process::exit::{CommandError, CommandResult, Exit};
 use cli::process::runtime::current_thread_runtime;
 use cli::process::stop_signal::{Signals, exit_for_signal};
 use cli::terminal::notes::{Notes, WarningDeduplicator};
-use data_manager::Hold;
+use data_manager::DataManagerImpl;
 use host::Clock;
 use quantity::show_duration;
 use rustix::process::Signal;
@@ -79,7 +79,7 @@ async fn acquire_lease(
     };
     let operation = AcquireLeaseOperation { lease, tables: arguments.table.clone() };
     let signal = async || signals.received().await;
-    let taken = run_operation(context, Context::open_hold, operation, arguments.wait, signal).await;
+    let taken = run_operation(context, Context::open_manager, operation, arguments.wait, signal).await;
     taken.map_err(|failure| match failure.exit {
         Exit::Locked => failure.hint("add `--wait 1m` to wait for the lock"),
         _ => failure,
@@ -90,7 +90,7 @@ async fn acquire_lease(
 /// locked the data directory, retries until `lock_timeout` has passed or a signal arrives.
 async fn run_operation<O>(
     context: &Context,
-    open: fn(&Context) -> CommandResult<Hold>,
+    open: fn(&Context) -> CommandResult<DataManagerImpl>,
     operation: O,
     lock_timeout: Duration,
     mut signal: impl AsyncFnMut() -> Signal,

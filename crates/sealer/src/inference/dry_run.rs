@@ -7,7 +7,7 @@ use rtrans::{RecordRef, TransId, TypeNo};
 use crate::inference::names::TEXT;
 use crate::inference::pins::Pin;
 use crate::inference::rows::RowBuilder;
-use crate::inference::tree::{Shape, Trial};
+use crate::inference::tree::{DryRunState, Shape};
 
 /// Runs schema inference on records, and keeps only the resulting schema.
 #[derive(Debug)]
@@ -41,14 +41,14 @@ impl Shape {
         excerpt.update_rule();
         excerpt.reset_counts();
         let other_leaves = self.root.leaves().saturating_sub(excerpt.root.leaves());
-        excerpt.trial = Some(Trial { other_leaves, ..Trial::default() });
+        excerpt.dry_run = Some(DryRunState { other_leaves, ..DryRunState::default() });
         excerpt
     }
 
     /// After a [`DryRun`] on an excerpt, returns the first record with a number beyond 2^53 that a double column has
     /// rounded. Columns that the user has pinned do not count.
     pub fn first_rounded(&self) -> Option<u64> {
-        self.trial.as_ref()?.rounded.first
+        self.dry_run.as_ref()?.rounded.first
     }
 }
 

@@ -112,7 +112,7 @@ struct ColumnBuilder {
 
 impl RowBuilder {
     pub(crate) fn new(shape: Shape) -> RowBuilder {
-        let leaves = shape.root.leaves() + shape.trial.as_ref().map_or(0, |trial| trial.other_leaves);
+        let leaves = shape.root.leaves() + shape.dry_run.as_ref().map_or(0, |dry_run| dry_run.other_leaves);
         let root = ColumnBuilder::of(&shape.root);
 
         RowBuilder {
@@ -269,7 +269,7 @@ impl RowBuilder {
         }
 
         let unreserved_names = self.shape.unreserved_names();
-        let Shape { changes, last_id, pins, unread, repaired, framed, trial, root, .. } = &mut self.shape;
+        let Shape { changes, last_id, pins, unread, repaired, framed, dry_run, root, .. } = &mut self.shape;
         let leaves = &mut self.leaves;
         let items = &mut self.items;
         let objects = &mut self.objects;
@@ -283,7 +283,7 @@ impl RowBuilder {
             last_id,
             changes,
             leaves,
-            rounded: trial.as_mut().map(|trial| &mut trial.rounded),
+            rounded: dry_run.as_mut().map(|dry_run| &mut dry_run.rounded),
             objects_left: OBJECTS_MAX,
             items,
             objects,

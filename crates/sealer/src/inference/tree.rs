@@ -102,8 +102,8 @@ pub struct Shape {
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) framed: Count,
     /// The state of a dry run. Only a [`Shape::excerpt`] has it, so it is never stored.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub(super) trial: Option<Trial>,
+    #[serde(rename = "trial", default, skip_serializing_if = "is_default")]
+    pub(super) dry_run: Option<DryRunState>,
     /// The struct of the top-level columns. Its misfits are the records that are not JSON objects.
     pub(super) root: Node,
 }
@@ -236,7 +236,7 @@ impl Shape {
             unread: Count::default(),
             repaired: Count::default(),
             framed: Count::default(),
-            trial: None,
+            dry_run: None,
             root: Node::new(0, "", String::new(), Kind::Struct, 0),
         };
         shape.update_rule();
@@ -440,7 +440,7 @@ impl Tally {
 
 /// The state that a dry run keeps in its schema excerpt.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Trial {
+pub(super) struct DryRunState {
     /// How many columns outside the excerpt count against the table's limits.
     pub(super) other_leaves: usize,
     /// The numbers beyond 2^53 that a double has rounded.

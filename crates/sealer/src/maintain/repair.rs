@@ -1,4 +1,4 @@
-//! `Mender`: repairs a table by rebuilding lost chunks from the records that are still in its log.
+//! `TableRepair`: repairs a table by rebuilding lost chunks from the records that are still in its log.
 //!
 //! A chunk is *lost* if its manifest exists, but one of its files is missing or corrupt. If the manifest itself is
 //! missing, the chunk leaves a *gap* between its neighbours. A repair must never bring back rows that were erased or
@@ -26,8 +26,7 @@ use crate::values::envelope::Stamp;
 /// Repairs a table with an inferred schema from a log whose ids equal the table's record numbers. No sealer of the
 /// log may run meanwhile.
 #[derive(Debug)]
-#[doc(alias("repair"))]
-pub struct Mender<'a> {
+pub struct TableRepair<'a> {
     plan: &'a Plan,
     log: &'a Reader,
     chain: ManifestChain,
@@ -51,13 +50,13 @@ struct RepairSchema {
     covers_rows: bool,
 }
 
-impl<'a> Mender<'a> {
+impl<'a> TableRepair<'a> {
     /// Reads the store. `None` if its manifests cannot be read, if a pin is unfinished, or if the log does not continue
     /// the table with ids that equal its record numbers.
     ///
     /// # Errors
     /// Those of the store and the log.
-    pub fn open(plan: &'a Plan, log: &'a Reader, store: &Store) -> Result<Option<Mender<'a>>, Error> {
+    pub fn open(plan: &'a Plan, log: &'a Reader, store: &Store) -> Result<Option<TableRepair<'a>>, Error> {
         let mut chain = ManifestChain::of(store);
         let join_result = chain.refresh_whole().and_then(|()| {
             let mut origin = Origin::default();
@@ -71,7 +70,7 @@ impl<'a> Mender<'a> {
             result => result? == Join::At(first_unsealed) && !is_pin_under_way(&chain) && !is_torn(&chain),
         };
 
-        Ok(is_repairable.then_some(Mender {
+        Ok(is_repairable.then_some(TableRepair {
             plan,
             log,
             chain,
@@ -83,15 +82,15 @@ impl<'a> Mender<'a> {
 
     /// Reserves memory from `scratch`.
     #[must_use]
-    pub fn with_scratch(self, scratch: &Scratch) -> Mender<'a> {
-        Mender { scratch: scratch.clone(), ..self }
+    pub fn with_scratch(self, scratch: &Scratch) -> TableRepair<'a> {
+        TableRepair { scratch: scratch.clone(), ..self }
     }
 
     /// Excludes the `erased` records, which must be sorted. Also excludes all records up to `doubted_upto`, for which
     /// it is unknown whether they were erased.
     #[must_use]
-    pub fn without(self, erased: &'a [u64], doubted_upto: u64) -> Mender<'a> {
-        Mender { erased, doubted_upto, ..self }
+    pub fn without(self, erased: &'a [u64], doubted_upto: u64) -> TableRepair<'a> {
+        TableRepair { erased, doubted_upto, ..self }
     }
 
     /// Returns how many rows of a lost chunk can be rebuilt from the log.
@@ -109,7 +108,7 @@ impl<'a> Mender<'a> {
     ///
     /// # Errors
     /// Those of the store and the log. The call can be repeated.
-    pub fn mend(&mut self, chunk: &Manifest) -> Result<u64, Error> {
+    pub fn rebuild(&mut self, chunk: &Manifest) -> Result<u64, Error> {
         let rows = self.rows_for(chunk)?;
         let sources = [RowSource::Log(chunk.first_transid..=chunk.last_transid)];
         Ok(if rows > 0 && self.replace(slice::from_ref(chunk), &sources)? { rows } else { 0 })

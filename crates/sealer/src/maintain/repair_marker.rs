@@ -12,7 +12,7 @@ const MARKER_FILE: &str = "upkeep/repair.json";
 const MARKER_BYTES_MAX: u64 = 1024;
 
 /// The marker of an unfinished repair. The server sets it before [`accept_loss`](crate::accept_loss), and clears it after
-/// [`Mender::fill_gaps`](crate::Mender::fill_gaps). Each method fails with [`Error::Store`].
+/// [`TableRepair::fill_gaps`](crate::TableRepair::fill_gaps). Each method fails with [`Error::Store`].
 #[derive(Clone, Copy, Debug)]
 pub struct RepairMarker<'a>(&'a Store);
 

@@ -22,7 +22,7 @@ use crate::plan::Plan;
 use crate::read::objects::scratch_error;
 use crate::rows::cursor::RecordCursor;
 use crate::rows::record_runs::record_runs;
-use crate::rows::trial::Misfits;
+use crate::rows::validation::Misfits;
 use crate::seal::chunk_builder::{ChunkBase, ChunkBuilder, EncodedChunk, halt_if_trimmed, set_id_and_path};
 use crate::seal::resume_point::ResumePoint;
 
@@ -253,7 +253,7 @@ impl HeadContext {
             None => base.cursor_to(&self.plan, log, last)?.lenient(),
         };
         let builder = ChunkBuilder { plan: &self.plan, field_ids: &self.field_ids, log, scratch };
-        let EncodedChunk { mut manifest, last, files, trial, cursor, prefix: _memory, .. } =
+        let EncodedChunk { mut manifest, last, files, validation, cursor, prefix: _memory, .. } =
             builder.build_from(&base, cursor, last, Job::Part)?;
 
         // SQD's layout (that of its blockchain archives) would name the part after its last block's hash, which does
@@ -269,7 +269,7 @@ impl HeadContext {
         let files = files.map(|(name, bytes)| Ok((name, scratch.keep(&bytes)?)));
         let files = files.collect::<std::io::Result<_>>().map_err(|error| scratch_error(&error))?;
         let files = Arc::new(PartFiles { manifest, files, wide_columns });
-        Ok(Part { files, first, last, bytes, cursor_before, cursor, misfits: trial.misfits })
+        Ok(Part { files, first, last, bytes, cursor_before, cursor, misfits: validation.misfits })
     }
 }
 

@@ -15,7 +15,7 @@ use crate::files::scratch::Scratch;
 use crate::iceberg::dataset::{Dataset, SealedTables};
 use crate::plan::Plan;
 use crate::read::head::{Head, HeadContext, Part};
-use crate::rows::trial::Misfits;
+use crate::rows::validation::Misfits;
 use crate::seal::boundary_finder::{BoundaryFinder, has_record};
 use crate::seal::chunk_builder::ChunkBase;
 use crate::seal::resume_point::ResumePoint;
@@ -49,8 +49,7 @@ pub struct LiveTables {
 /// The status of a dataset: how far it is sealed, and which problems its unsealed records have.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
-#[doc(alias("status"))]
-pub struct Outlook {
+pub struct TableStatus {
     /// The sealed chunks, and the unsealed records as far as they were read.
     pub dataset: Dataset,
     /// The first record of the log that is not sealed.
@@ -335,11 +334,11 @@ impl LiveTables {
     }
 
     /// Returns the dataset's status, as far as it was read. `None` if the store has to be read first.
-    pub fn outlook(&self, log: &Reader) -> Option<Outlook> {
+    pub fn table_status(&self, log: &Reader) -> Option<TableStatus> {
         let mut view = locked(&self.view);
         let valid_view = View::if_valid(&mut view, log)?;
         let parts = valid_view.head.as_ref().map_or(&[][..], |head| &head.parts);
-        Some(Outlook {
+        Some(TableStatus {
             dataset: valid_view.dataset(&self.clock),
             first_unsealed: valid_view.head.as_ref().map(|head| head.context.resume.in_log),
             misfits: parts.iter().rev().find_map(|part| part.misfits.clone()),

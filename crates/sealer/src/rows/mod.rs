@@ -4,5 +4,5 @@
 pub(crate) mod cursor;
 pub(crate) mod record_runs;
 pub(crate) mod tables;
-pub(crate) mod trial;
 pub(crate) mod unmapped_values;
+pub(crate) mod validation;

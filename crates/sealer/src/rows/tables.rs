@@ -16,8 +16,8 @@ use rtrans::RecordRef;
 
 use crate::plan::{BLOCK_NUMBER, Columns, Numbering, Plan, REJECTED, TRANSID, Table};
 use crate::rows::cursor::{AssignedBlock, Document};
-use crate::rows::trial::Misfits;
 use crate::rows::unmapped_values::TableSet;
+use crate::rows::validation::Misfits;
 use crate::values::cells::Cells;
 use crate::values::column::{Column, TypeSet, timestamp};
 use crate::values::envelope::Envelope;

@@ -1,7 +1,7 @@
 //! Finds *unmapped* values: those in a record's JSON that no column of the plan stores. They are in no chunk, so the
-//! sealer reports them to the user. The released API calls them *untaken*.
+//! sealer reports them to the user.
 //!
-//! `MappedPaths` is the tree of the paths that the plan stores. Each record is compared with it, and `Untaken` counts
+//! `MappedPaths` is the tree of the paths that the plan stores. Each record is compared with it, and `UnmappedValues` counts
 //! the remaining keys.
 
 use std::fmt::{self, Write};
@@ -21,18 +21,17 @@ const KEY_BYTES_MAX: usize = 200;
 /// The unmapped values: those that no column reads. Nulls do not count, nor do records that a raw table or
 /// `_rejected.parquet` keeps. `loghold seal` prints this as a sentence.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[doc(alias("unmapped values"))]
-pub struct Untaken {
+pub struct UnmappedValues {
     keys: Vec<String>,
     /// One for each key.
-    counts: Vec<UntakenCount>,
+    counts: Vec<UnmappedCount>,
     /// The shared count of all keys beyond `KEYS_MAX`, or longer than `KEY_BYTES_MAX`.
-    others: Option<UntakenCount>,
+    others: Option<UnmappedCount>,
 }
 
 /// The records in which one key had an unmapped value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct UntakenCount {
+pub struct UnmappedCount {
     /// The number of records.
     pub records: u64,
     /// The first of them.
@@ -41,15 +40,15 @@ pub struct UntakenCount {
     last: TransId,
 }
 
-impl Untaken {
+impl UnmappedValues {
     /// Returns the first 20 keys in the order in which they appeared, written as a column's `from` would name them.
     /// The empty key stands for a record that is a scalar.
-    pub fn keys(&self) -> impl Iterator<Item = (&str, UntakenCount)> {
+    pub fn keys(&self) -> impl Iterator<Item = (&str, UnmappedCount)> {
         self.keys.iter().map(String::as_str).zip(self.counts.iter().copied())
     }
 
-    /// Returns one count for all keys that [`Untaken::keys`] omits: those after the first 20, and very long ones.
-    pub fn others(&self) -> Option<UntakenCount> {
+    /// Returns one count for all keys that [`UnmappedValues::keys`] omits: those after the first 20, and very long ones.
+    pub fn others(&self) -> Option<UnmappedCount> {
         self.others
     }
 
@@ -60,7 +59,7 @@ impl Untaken {
 
     /// Counts an unmapped value of `key` in the record `id`. For `search_start`, see [`index_of`].
     fn count(&mut self, key: &str, id: TransId, search_start: &mut usize) {
-        let first_count = UntakenCount { records: 1, first: id, last: id };
+        let first_count = UnmappedCount { records: 1, first: id, last: id };
         let count = match index_of(&self.keys, key, search_start) {
             Some(index) => self.counts.get_mut(index),
             None if self.keys.len() < KEYS_MAX && key.len() <= KEY_BYTES_MAX => {
@@ -76,7 +75,7 @@ impl Untaken {
     }
 }
 
-impl fmt::Display for Untaken {
+impl fmt::Display for UnmappedValues {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name =
             |key: &str| if key.is_empty() { "the value itself".to_owned() } else { format!("{key:?}") };
@@ -84,7 +83,7 @@ impl fmt::Display for Untaken {
         let named_counts: Vec<_> = self.keys().map(|(key, count)| (name(key), count)).chain(others).collect();
         f.write_str("no column takes")?;
         for (index, equal_counts) in named_counts.chunk_by(|(_, one), (_, other)| one == other).enumerate() {
-            let Some((_, UntakenCount { records, first, .. })) = equal_counts.first() else { continue };
+            let Some((_, UnmappedCount { records, first, .. })) = equal_counts.first() else { continue };
             let names = equal_counts.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ");
             let comma = if index == 0 { "" } else { "," };
             let records = counted(*records, "record");
@@ -138,13 +137,13 @@ pub(crate) struct MappedPaths {
 
 /// The traversal of one record in search of unmapped values.
 struct Traversal<'a> {
-    untaken: &'a mut Untaken,
+    unmapped: &'a mut UnmappedValues,
     id: TransId,
     /// The tables that got a row for the record.
     tables: TableSet,
     /// The path of the current value's parent, with a trailing dot.
     parent_path: String,
-    /// Where the next search in `untaken`'s keys begins.
+    /// Where the next search in `unmapped`'s keys begins.
     search_start: usize,
 }
 
@@ -166,8 +165,14 @@ impl MappedPaths {
     }
 
     /// Counts a record's values that none of `tables` stores. These are the tables that got a row for it.
-    pub(crate) fn count(&self, untaken: &mut Untaken, id: TransId, document: &Json<'_>, tables: TableSet) {
-        let mut traversal = Traversal { untaken, id, tables, parent_path: String::new(), search_start: 0 };
+    pub(crate) fn count(
+        &self,
+        unmapped: &mut UnmappedValues,
+        id: TransId,
+        document: &Json<'_>,
+        tables: TableSet,
+    ) {
+        let mut traversal = Traversal { unmapped, id, tables, parent_path: String::new(), search_start: 0 };
         let Json::Fields(keys, values) = document else {
             if !traversal.visit_children(&self.root, document) {
                 // The record is a scalar, which is reported under the empty key.
@@ -258,11 +263,11 @@ impl Traversal<'_> {
     /// Counts `key` of the current parent as unmapped, under its full path.
     fn count_unmapped(&mut self, key: &str) {
         if self.parent_path.is_empty() {
-            return self.untaken.count(key, self.id, &mut self.search_start);
+            return self.unmapped.count(key, self.id, &mut self.search_start);
         }
         let parent_path_len = self.parent_path.len();
         self.parent_path.push_str(key);
-        self.untaken.count(&self.parent_path, self.id, &mut self.search_start);
+        self.unmapped.count(&self.parent_path, self.id, &mut self.search_start);
         self.parent_path.truncate(parent_path_len);
     }
 }

@@ -17,7 +17,7 @@ use rtrans::{Likeness, Place, Reader, Record, RecordRef, TransId};
 use crate::plan::{Finality, Late, Numbering, Pending, Plan};
 use crate::rows::cursor::{RecordCursor, cursor_document, cursor_keys};
 use crate::rows::record_runs::record_runs;
-use crate::rows::trial::Misfits;
+use crate::rows::validation::Misfits;
 use crate::seal::chunk_builder::{ChunkBase, halt_if_trimmed};
 use crate::values::json::Json;
 use crate::values::json_path::Keys;

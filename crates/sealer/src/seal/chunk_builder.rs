@@ -24,8 +24,8 @@ use crate::plan::{Layout, Numbering, Plan};
 use crate::rows::cursor::{RecordCursor, cursor_document, cursor_keys, document, keys};
 use crate::rows::record_runs::{RecordRun, record_runs};
 use crate::rows::tables::{Row, TableBatch, TableBuilders};
-use crate::rows::trial::{EarlyTimestamps, Trial};
-use crate::rows::unmapped_values::{MappedPaths, Untaken};
+use crate::rows::unmapped_values::{MappedPaths, UnmappedValues};
+use crate::rows::validation::{EarlyTimestamps, Validation};
 use crate::seal::encoding::{ChunkFiles, encode_concurrently};
 use crate::seal::resume_point::ResumePoint;
 use crate::values::column::TypeSet;
@@ -50,7 +50,7 @@ pub(crate) struct EncodedChunk {
     /// The start of the last file, if that was spilled to disk. `files` has the rest.
     pub(crate) prefix: SpilledPrefix,
     /// How well the records matched the plan.
-    pub(crate) trial: Trial,
+    pub(crate) validation: Validation,
     /// The record cursor after the last record.
     pub(crate) cursor: RecordCursor,
 }
@@ -174,16 +174,16 @@ impl ChunkBuilder<'_> {
                 })?;
                 Ok((manifest, cursor))
             })?;
-        let trial = clean_trial(&manifest);
+        let validation = clean_validation(&manifest);
         assert!(
-            rows == trial.records || !log.gaps()?.is_empty(),
+            rows == validation.records || !log.gaps()?.is_empty(),
             "a table that shapes itself has one row for each record"
         );
 
         let files = add_inferred_files(&mut manifest, &prefix, bytes, rows, &stored_shape);
         cursor.shape = Some(stored_shape.shape);
         set_id_and_path(plan, &mut manifest, 0)?;
-        Ok(EncodedChunk { manifest, last: last_place, files, prefix, trial, cursor })
+        Ok(EncodedChunk { manifest, last: last_place, files, prefix, validation, cursor })
     }
 
     /// Builds the chunk of tables whose columns the plan defines.
@@ -196,7 +196,7 @@ impl ChunkBuilder<'_> {
     ) -> Result<EncodedChunk, Error> {
         let ChunkBuilder { plan, field_ids, log, scratch } = self;
         let last_place = log.place(last);
-        let (((mut manifest, trial), (files, entries)), _) = scratch.work(job, |work| {
+        let (((mut manifest, validation), (files, entries)), _) = scratch.work(job, |work| {
             // These files are built in memory. Their size is estimated from the first record.
             let first_record_bytes = log.peek(base.next()).map_or(0, |record| record.len as u64);
             let estimated_bytes = first_record_bytes
@@ -222,7 +222,7 @@ impl ChunkBuilder<'_> {
             last: last_place,
             files,
             prefix: SpilledPrefix::default(),
-            trial,
+            validation,
             cursor,
         })
     }
@@ -238,17 +238,17 @@ pub(crate) fn fill_tables(
     cursor: &mut RecordCursor,
     last: TransId,
     emit: &mut dyn FnMut(TableBatch),
-) -> Result<(Manifest, Trial), Error> {
+) -> Result<(Manifest, Validation), Error> {
     if plan.auto_table().is_some() {
         // A table with an inferred schema accepts every record, so there is nothing to report.
         return for_each_row(plan, log, base, cursor, last, &mut |_| Ok(()))
-            .map(|manifest| (manifest.clone(), clean_trial(&manifest)));
+            .map(|manifest| (manifest.clone(), clean_validation(&manifest)));
     }
 
     let keys = keys(plan);
     let mut tables = TableBuilders::new(plan, types, &keys);
     let mapped_paths = MappedPaths::new(plan, &keys);
-    let mut untaken = Untaken::default();
+    let mut unmapped = UnmappedValues::default();
     let mut early_timestamps = EarlyTimestamps::default();
     let mut emit = |batch: TableBatch| {
         early_timestamps.add(&batch);
@@ -258,24 +258,25 @@ pub(crate) fn fill_tables(
     let manifest = for_each_row(plan, log, base, cursor, last, &mut |row| {
         let fitted_tables = tables.push(row);
         if let (false, Ok(document)) = (fitted_tables.is_empty(), row.document) {
-            mapped_paths.count(&mut untaken, row.record.id, document, fitted_tables);
+            mapped_paths.count(&mut unmapped, row.record.id, document, fitted_tables);
         }
         tables.take_full_batches(&mut emit)
     })?;
 
     let misfits = tables.misfits.take();
     tables.finish()?.into_iter().for_each(&mut emit);
-    let trial = Trial { misfits, early: early_timestamps.early(), untaken, ..clean_trial(&manifest) };
-    Ok((manifest, trial))
+    let validation =
+        Validation { misfits, early: early_timestamps.early(), unmapped, ..clean_validation(&manifest) };
+    Ok((manifest, validation))
 }
 
 /// Returns the report for a chunk whose records all matched the plan.
-fn clean_trial(manifest: &Manifest) -> Trial {
-    Trial {
+fn clean_validation(manifest: &Manifest) -> Validation {
+    Validation {
         records: manifest.last_transid - manifest.first_transid + 1,
         misfits: None,
         early: Vec::new(),
-        untaken: Untaken::default(),
+        unmapped: UnmappedValues::default(),
     }
 }
 

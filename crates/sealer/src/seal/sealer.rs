@@ -26,8 +26,8 @@ use crate::files::removed::unless_removed;
 use crate::files::scratch::Scratch;
 use crate::plan::{Finality, Plan, Retain};
 use crate::rows::tables::schemas;
-use crate::rows::trial::Misfits;
-use crate::rows::unmapped_values::Untaken;
+use crate::rows::unmapped_values::UnmappedValues;
+use crate::rows::validation::Misfits;
 use crate::seal::boundary_finder::BoundaryFinder;
 use crate::seal::chunk_builder::{ChunkBase, ChunkBuilder, EncodedChunk};
 use crate::seal::next_chunk::NextChunkBuilder;
@@ -116,7 +116,7 @@ pub struct Sealer {
     /// The records that the last chunk rejected.
     rejected: Option<Misfits>,
     /// The values in the last chunk's records that matched no column.
-    untaken: Option<Untaken>,
+    unmapped: Option<UnmappedValues>,
 }
 
 impl Sealer {
@@ -172,7 +172,7 @@ impl Sealer {
             end: None,
             limit: None,
             rejected: None,
-            untaken: None,
+            unmapped: None,
         })
     }
 
@@ -251,8 +251,8 @@ impl Sealer {
     }
 
     /// Returns the values of the last sealed chunk's records that matched no column, if any. Only the log has them.
-    pub fn untaken(&self) -> Option<&Untaken> {
-        self.untaken.as_ref()
+    pub fn unmapped(&self) -> Option<&UnmappedValues> {
+        self.unmapped.as_ref()
     }
 
     /// Returns the unsealed records that have no block number. If no record has one, nothing is ever sealed.
@@ -368,9 +368,9 @@ impl Sealer {
                 previewed_ids.preview_columns(&self.chain, &self.plan)?;
                 // This build writes nothing to the store.
                 let encoded = self.builder(&previewed_ids).build(&base, last)?;
-                if let Some(what) = encoded.trial.doubt() {
+                if let Some(what) = encoded.validation.doubt() {
                     let has_invalid_json =
-                        encoded.trial.misfits.is_some_and(|misfits| misfits.has_invalid_json);
+                        encoded.validation.misfits.is_some_and(|misfits| misfits.has_invalid_json);
                     return Err(Error::FirstChunk { what, has_invalid_json });
                 }
                 validated_chunk = Some((previewed_ids.tables, encoded));
@@ -587,7 +587,7 @@ impl Sealer {
 
     /// Publishes a chunk, and then commits the position in the log.
     fn publish(&mut self, encoded: EncodedChunk, resume: ResumePoint) -> Result<Step, Error> {
-        let EncodedChunk { manifest, last, files, prefix, trial, .. } = encoded;
+        let EncodedChunk { manifest, last, files, prefix, validation, .. } = encoded;
         let append_time = |id| self.reader.peek(id).and_then(|record| record.appended_at);
         let append_ms = |id| unix_ms(append_time(id).unwrap_or_else(|| self.clock.wall()));
         // Retention needs the chunk's latest append time. Recovered records keep their original time, so time can go
@@ -605,8 +605,8 @@ impl Sealer {
             .with_prefix(prefix);
         let origin = self.commit(&mut draft, last, resume)?;
         let is_ours = origin.is_some();
-        self.rejected = trial.misfits.filter(|_| is_ours);
-        self.untaken = Some(trial.untaken).filter(|untaken| is_ours && !untaken.is_empty());
+        self.rejected = validation.misfits.filter(|_| is_ours);
+        self.unmapped = Some(validation.unmapped).filter(|unmapped| is_ours && !unmapped.is_empty());
         let Some(origin) = origin else {
             // If the log does not match that chunk, the next step reports it.
             let _reported_later = self.find_resume_point();

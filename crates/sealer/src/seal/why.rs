@@ -10,7 +10,7 @@ use rtrans::{Reader, TransId};
 
 use crate::files::field_ids::FieldIds;
 use crate::plan::{Pending, Plan};
-use crate::rows::trial::{Misfits, Trial};
+use crate::rows::validation::{Misfits, Validation};
 use crate::seal::boundary_finder::BoundaryFinder;
 use crate::seal::chunk_builder::{ChunkBase, fill_tables};
 use crate::seal::resume_point::{ResumePoint, check_compatibility};
@@ -102,14 +102,14 @@ pub fn why(plan: &Plan, log: &Reader, store: &Store, clock: &Clock) -> Result<Wh
 }
 
 /// The most records in a dry run: enough to show what is wrong with a plan, and few enough to run every second.
-const TRIAL_RECORDS_MAX: u64 = 10_000;
+const DRY_RUN_RECORDS_MAX: u64 = 10_000;
 
 /// Does a dry run of sealing the next unsealed records: 10,000 at most, and none beyond the next chunk. Writes nothing.
 /// `None` if there are no unsealed records.
 ///
 /// # Errors
 /// Those of [`why`]; [`Error::Halted`] where sealing would stop.
-pub fn trial(plan: &Plan, log: &Reader, store: &Store, why: &Why) -> Result<Option<Trial>, Error> {
+pub fn dry_run(plan: &Plan, log: &Reader, store: &Store, why: &Why) -> Result<Option<Validation>, Error> {
     let mut chain = ManifestChain::of(store);
     chain.refresh()?;
     let last = match why.state {
@@ -122,10 +122,10 @@ pub fn trial(plan: &Plan, log: &Reader, store: &Store, why: &Why) -> Result<Opti
     };
 
     let last_allowed =
-        TransId::new(resume.in_log.get().saturating_add(TRIAL_RECORDS_MAX - 1)).unwrap_or(last);
+        TransId::new(resume.in_log.get().saturating_add(DRY_RUN_RECORDS_MAX - 1)).unwrap_or(last);
     let types = FieldIds::of(&chain)?.types;
     let base = ChunkBase::of(&chain, resume);
     let last = last.min(last_allowed);
     fill_tables(plan, types, log, &base, &mut base.cursor_to(plan, log, last)?, last, &mut drop)
-        .map(|(_, trial)| Some(trial))
+        .map(|(_, validation)| Some(validation))
 }

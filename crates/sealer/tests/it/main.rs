@@ -17,5 +17,5 @@ mod shapes;
 mod store;
 mod streams;
 mod two_logs;
-mod untaken;
+mod unmapped_values;
 mod world;

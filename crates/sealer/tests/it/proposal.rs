@@ -39,7 +39,7 @@ fn every_later_record_comes_back_whatever_its_number_its_keys_and_its_types() {
     let mut sealer = world.sealer(&plan, &log).questioning_first_chunk().to_end();
     let chunks = sealer.seal_all().unwrap();
     assert_eq!((chunks[0].dataset.as_str(), chunks[0].files["records.parquet"].rows), ("example", 6));
-    assert_eq!((sealer.rejected(), sealer.untaken()), (None, None));
+    assert_eq!((sealer.rejected(), sealer.unmapped()), (None, None));
     let value = |line: &Line| match line {
         Line::Record { record, .. } => serde_json::from_slice(&record.bytes).unwrap(),
         other => panic!("{other:?}"),

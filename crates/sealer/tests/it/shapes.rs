@@ -87,7 +87,7 @@ fn a_chunk_that_ends_within_a_part_of_the_head_leaves_no_work_for_the_next_query
     }
     world.sealer(&plan, &log).step().unwrap();
     live.refresh(log.reader()).unwrap();
-    let known = live.outlook(log.reader()).unwrap().dataset;
+    let known = live.table_status(log.reader()).unwrap().dataset;
     assert_eq!((known.chunks().len(), known.rows("records")), (1, 8));
 }
 
@@ -106,7 +106,7 @@ fn between_quick_chunks_the_parts_of_the_head_are_merged_only_if_there_are_very_
             live.snapshot(log.reader()).unwrap();
         }
         live.tend_between_chunks(log.reader()).unwrap();
-        let known = live.outlook(log.reader()).unwrap().dataset;
+        let known = live.table_status(log.reader()).unwrap().dataset;
         let table = known.iceberg("records", "s3://bucket", &mut IcebergManifests::default()).unwrap();
         assert_eq!(table.rows, log.next_id().get() - 1);
         table.files

@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use api::chunk_operations::context::open_or_create_hold;
+use api::chunk_operations::context::open_or_create_manager;
 use api::chunk_operations::operation::OperationContext;
 use api::chunk_operations::pending_downloads::PendingDownloads;
 use api::health::Health;
@@ -13,7 +13,7 @@ use cli::process::exit::{CommandError, CommandResult};
 use cli::process::stop_signal::Cancellation;
 use cli::terminal::notes::Notes;
 use data_manager::sources::Sources;
-use data_manager::{AwayDir, Hold};
+use data_manager::{AwayDir, DataManagerImpl};
 use fleet::FleetStore;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -27,7 +27,7 @@ use crate::config::Settings;
 /// An open hold. It is replaced when a disk is mounted or unmounted, or when its download settings change.
 #[derive(Debug)]
 pub(crate) struct Worker {
-    pub(crate) hold: Hold,
+    pub(crate) manager: DataManagerImpl,
     pub(crate) pending_downloads: Arc<PendingDownloads>,
     /// The data directories whose disks are not mounted.
     pub(crate) unmounted: Vec<AwayDir>,
@@ -49,7 +49,7 @@ impl Worker {
         runtime: &Handle,
     ) -> CommandResult<Worker> {
         let settings = &config.settings.without_unmounted(&unmounted);
-        let mut parts = Settings::hold_parts_with_files();
+        let mut parts = Settings::manager_parts_with_files();
         let peers = FleetPeers::from_config(config, settings)?;
         if let Some((fleet, peers)) = config.fleet.as_ref().zip(peers.as_ref()) {
             let _inside = runtime.enter();
@@ -57,7 +57,7 @@ impl Worker {
             parts.sources.push((fleet.scheme().to_owned(), Arc::new(PeerSource::new(peers, source))));
         }
 
-        let hold = open_or_create_hold(settings, settings.hold_options()?, parts)?;
+        let manager = open_or_create_manager(settings, settings.manager_options()?, parts)?;
         let first_dir = settings.data_dirs().first().cloned().unwrap_or_default();
         let open_rest = || {
             let fleet = config.fleet.as_ref().map(|url| settings.open_store(url.as_str())).transpose()?;
@@ -65,20 +65,20 @@ impl Worker {
                 None
             } else {
                 Some(
-                    LocalChunkFiles::start(&hold)
+                    LocalChunkFiles::start(&manager)
                         .map_err(|error| CommandError::io("starting a thread", &error))?,
                 )
             };
             Ok((
-                resume_pending_downloads(&hold, &first_dir)?,
+                resume_pending_downloads(&manager, &first_dir)?,
                 fleet.map(|store| FleetStore::new(&store)),
                 files,
             ))
         };
-        let (pending, fleet, files) = open_rest().inspect_err(|_: &CommandError| hold.close())?;
+        let (pending, fleet, files) = open_rest().inspect_err(|_: &CommandError| manager.close())?;
 
         Ok(Worker {
-            hold,
+            manager,
             pending_downloads: pending,
             unmounted,
             first_dir,
@@ -113,7 +113,7 @@ impl Worker {
         until: Cancellation,
     ) -> OperationContext {
         OperationContext {
-            hold: self.hold.clone(),
+            manager: self.manager.clone(),
             settings: settings.without_unmounted(&self.unmounted),
             notes,
             pending_downloads: Some(Arc::clone(&self.pending_downloads)),
@@ -125,7 +125,7 @@ impl Worker {
 
     /// Drops the persisted download requests for chunks that have arrived or were removed.
     pub(crate) fn prune_pending_downloads(&self) {
-        if let Err(error) = self.pending_downloads.prune(&self.hold) {
+        if let Err(error) = self.pending_downloads.prune(&self.manager) {
             tracing::warn!(%error, "chunks that were already downloaded or removed will be requested again \
                                     at the next start");
         }
@@ -144,9 +144,9 @@ impl Worker {
     }
 }
 
-fn resume_pending_downloads(hold: &Hold, dir: &Path) -> CommandResult<Arc<PendingDownloads>> {
+fn resume_pending_downloads(manager: &DataManagerImpl, dir: &Path) -> CommandResult<Arc<PendingDownloads>> {
     let failed = |error: io::Error| CommandError::io("reading the pending downloads", &error);
     let pending = PendingDownloads::open(dir).map_err(failed)?;
-    pending.resume(hold).map_err(failed)?;
+    pending.resume(manager).map_err(failed)?;
     Ok(Arc::new(pending))
 }

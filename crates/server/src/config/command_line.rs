@@ -34,7 +34,7 @@ pub(crate) fn read() -> CommandResult<ServerConfig> {
     let location = resolve_location(&mut arguments, &mut global)?;
     let settings = Settings::resolve(&global, |name| std::env::var_os(name)).with_headers()?;
     let served_plan = resolve_plan(&mut arguments)?;
-    settings.hold_options().map_err(|failure| match settings.data_dirs() {
+    settings.manager_options().map_err(|failure| match settings.data_dirs() {
         [] if arguments.bucket.is_empty() && arguments.log.is_none() => {
             failure.hint("name a directory for the streams, as in `loghold serve ./data`")
         }

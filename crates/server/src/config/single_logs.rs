@@ -267,7 +267,7 @@ impl PlanSource for PlanFile {
             OutputEvent::Sealed(chunk, rejected) => {
                 drop(print_sealed(chunk, rejected, &mut locked(&self.out), notes));
             }
-            OutputEvent::Untaken(untaken) => report_dropped_values(notes, untaken),
+            OutputEvent::UnmappedValues(unmapped) => report_dropped_values(notes, unmapped),
             OutputEvent::LostRace => notes.note(LOST_RACE),
             OutputEvent::Unplaced(misfits) => report_misfits(notes, Some(misfits), UNPLACED),
             OutputEvent::Retrying(error) => notes.note(&format!("{error}; retrying")),

@@ -237,11 +237,11 @@ impl FailoverMonitor {
     /// directory, so that no copies of rows remain on this machine.
     fn remove_cached_rows(&self) {
         let Some(location) = &self.config.location else { return };
-        let Ok(hold) = host::Disk::open_existing(&location.dir.join(HOLD_DIR)) else { return };
+        let Ok(manager) = host::Disk::open_existing(&location.dir.join(HOLD_DIR)) else { return };
         let cache = host::OwnNames(&["%", "LOCK", "versions", "lists/%/**"]);
         let tables = host::OwnNames(&["names.json", "scratch/#"]);
         for (dir, names) in [(CACHE_DIR, cache), (TABLES_DIR, tables)] {
-            if let Err(error) = hold.remove_own(dir.as_ref(), names) {
+            if let Err(error) = manager.remove_own(dir.as_ref(), names) {
                 self.notes().note(&format!("cannot delete this machine's copies of rows: {error}"));
             }
         }

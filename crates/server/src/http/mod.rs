@@ -28,7 +28,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cli::process::stop_signal::wait_closed;
-use data_manager::Hold;
+use data_manager::DataManagerImpl;
 use host::locked;
 use http_server::{Listener, Server};
 use tokio::net::{TcpListener, UnixListener};
@@ -98,8 +98,11 @@ impl HttpApi {
     }
 
     /// Returns a task that publishes the events of a hold on `/v1/events`, until the hold is closed.
-    pub(crate) fn publish_hold_events(&self, hold: &Hold) -> impl Future<Output = ()> + use<> {
-        self.api.events.publish_hold_events(hold)
+    pub(crate) fn publish_manager_events(
+        &self,
+        manager: &DataManagerImpl,
+    ) -> impl Future<Output = ()> + use<> {
+        self.api.events.publish_manager_events(manager)
     }
 
     /// Background task that records the samples for `/v1/history`, and sends the server's state (the body of

@@ -5,7 +5,7 @@ use api::reports::query::{ARROW, CSV, PARQUET};
 use hyper::Method;
 
 use crate::auth::permissions::Scope::{Administer, Append, Monitor, Read};
-use crate::http::chunks::hold;
+use crate::http::chunks::manager;
 use crate::http::ingest::elasticsearch::{documents, probes as elastic};
 use crate::http::ingest::{append, otlp, sources};
 use crate::http::monitor::{metrics, overview, probes};
@@ -62,7 +62,7 @@ pub(super) fn all() -> Vec<Route> {
         view_routes(),
         otlp_routes(),
         elasticsearch_routes(),
-        hold_routes(),
+        manager_routes(),
         single_log_routes(),
     ]
     .into_iter()
@@ -115,24 +115,24 @@ fn server_routes() -> Vec<Route> {
     ]
 }
 
-fn hold_routes() -> Vec<Route> {
+fn manager_routes() -> Vec<Route> {
     vec![
-        get("/v1/fleet", "The workers in this server's fleet").blocking_handler(hold::fleet),
-        get("/v1/datasets", "The locally available blocks").blocking_handler(hold::datasets),
-        get("/v1/coverage", "The state of a dataset's blocks, by range").blocking_handler(hold::coverage),
-        get("/v1/chunks", "List chunks, with pagination").blocking_handler(hold::chunks),
-        get("/v1/chunks/{id}", "One chunk").blocking_handler(hold::chunk),
-        get("/v1/find", "The chunk that contains a block").async_handler(hold::find),
-        get("/v1/why", "The state of the chunks that contain a block").blocking_handler(hold::why),
-        get("/v1/files", "The files that contain a range of blocks").blocking_handler(hold::files),
-        get("/v1/assignment", "The progress of the last assignment").blocking_handler(hold::assignment),
+        get("/v1/fleet", "The workers in this server's fleet").blocking_handler(manager::fleet),
+        get("/v1/datasets", "The locally available blocks").blocking_handler(manager::datasets),
+        get("/v1/coverage", "The state of a dataset's blocks, by range").blocking_handler(manager::coverage),
+        get("/v1/chunks", "List chunks, with pagination").blocking_handler(manager::chunks),
+        get("/v1/chunks/{id}", "One chunk").blocking_handler(manager::chunk),
+        get("/v1/find", "The chunk that contains a block").async_handler(manager::find),
+        get("/v1/why", "The state of the chunks that contain a block").blocking_handler(manager::why),
+        get("/v1/files", "The files that contain a range of blocks").blocking_handler(manager::files),
+        get("/v1/assignment", "The progress of the last assignment").blocking_handler(manager::assignment),
         RouteSpec::new(
             Method::PUT,
             "/v1/assignment",
             Some(Administer),
             "Set the assignment: keep exactly the chunks in these descriptors",
         )
-        .async_handler(hold::assign)
+        .async_handler(manager::assign)
         .consumes(JSON),
         RouteSpec::new(
             Method::POST,
@@ -140,32 +140,32 @@ fn hold_routes() -> Vec<Route> {
             Some(Administer),
             "Verify chunk checksums, and download corrupt chunks again",
         )
-        .blocking_handler(hold::verify),
-        get("/v1/limits", "The download limits").blocking_handler(hold::limits),
+        .blocking_handler(manager::verify),
+        get("/v1/limits", "The download limits").blocking_handler(manager::limits),
         RouteSpec::new(
             Method::PUT,
             "/v1/limits",
             Some(Administer),
             "Change the download limits until the server exits",
         )
-        .blocking_handler(hold::set_limits),
-        get("/v1/leases", "Active leases").blocking_handler(hold::leases),
+        .blocking_handler(manager::set_limits),
+        get("/v1/leases", "Active leases").blocking_handler(manager::leases),
         RouteSpec::new(
             Method::POST,
             "/v1/leases",
             Some(Read),
             "Create a lease on the files that contain a block range",
         )
-        .blocking_handler(hold::create_lease),
+        .blocking_handler(manager::create_lease),
         RouteSpec::new(Method::PUT, "/v1/leases/{name}", Some(Read), "Renew a lease")
-            .blocking_handler(hold::renew_lease),
+            .blocking_handler(manager::renew_lease),
         RouteSpec::new(
             Method::DELETE,
             "/v1/leases/{name}",
             Some(Read),
             "Revoke a lease, even one held by another program",
         )
-        .blocking_handler(hold::end_lease),
+        .blocking_handler(manager::end_lease),
     ]
 }
 

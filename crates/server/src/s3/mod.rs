@@ -314,6 +314,6 @@ impl S3State {
 fn open_cache(config: &ServerConfig, dir: &std::path::Path) -> CommandResult<Cache> {
     let mut options = CacheOptions::default();
     options.bytes_max = config.cache_size - listing_cache_bytes(config.cache_size);
-    options.free_bytes_min = config.settings.hold_options()?.limits.free_bytes_min;
+    options.free_bytes_min = config.settings.manager_options()?.limits.free_bytes_min;
     Cache::open(dir, options).map_err(|error| CommandError::io("opening the bucket cache", &error))
 }

@@ -128,8 +128,10 @@ impl Output {
         locked(&self.status).expires_late_by = keeper.expires_late_by();
         // Refresh the cached list of chunks if compaction has moved past it: snapshots must stop referencing a replaced
         // chunk before its grace period ends and it is deleted.
-        let is_up_to_date =
-            tables.live.outlook(&log).is_some_and(|outlook| outlook.dataset.version() >= keeper.version());
+        let is_up_to_date = tables
+            .live
+            .table_status(&log)
+            .is_some_and(|table_status| table_status.dataset.version() >= keeper.version());
         let refreshed = if is_up_to_date { Ok(()) } else { tables.live.refresh(&log) };
 
         // If both `work` and the refresh of the tables failed, return the error of `work`.

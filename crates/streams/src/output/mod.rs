@@ -18,7 +18,7 @@ use chunk_store::ManifestChain;
 use chunk_store::{Role, register};
 use host::locked;
 use rtrans::{Reader, TransId};
-use sealer::{Dataset, Halt, LiveTables, Outlook, Plan, Scratch, SharedChain, Store, Upkeep};
+use sealer::{Dataset, Halt, LiveTables, Plan, Scratch, SharedChain, Store, TableStatus, Upkeep};
 use tokio::sync::Notify;
 
 use crate::condition::Condition;
@@ -143,7 +143,7 @@ impl Output {
     /// Those that the tables or the sealer would have with the new plan.
     pub fn validate_plan(&self, source: &dyn PlanSource) -> Result<(), sealer::Error> {
         let (Ok((tables, log)), Ok(plan)) = (self.tables(), source.plan()) else { return Ok(()) };
-        let Some(current) = tables.live.outlook(&log) else { return Ok(()) };
+        let Some(current) = tables.live.table_status(&log) else { return Ok(()) };
         let plan = Plan { upkeep: None, ..plan };
         if *tables.plan == plan {
             return Ok(());
@@ -152,15 +152,15 @@ impl Output {
         let is_same_sealer = plan.consumer == tables.plan.consumer;
         let newer = LiveTables::new(plan, &store, &self.scratch, &self.log.clock);
         newer.refresh(&log)?;
-        let is_empty = |outlook: &Outlook| outlook.dataset.shared_chunks().is_empty();
+        let is_empty = |table_status: &TableStatus| table_status.dataset.shared_chunks().is_empty();
         // The tables of the old plan may not have seen a first chunk that was sealed a moment ago, so refresh them
         // before concluding that nothing has been sealed.
         let has_sealed = || {
             !is_empty(&current)
                 || (tables.live.refresh(&log).is_ok()
-                    && tables.live.outlook(&log).is_some_and(|now| !is_empty(&now)))
+                    && tables.live.table_status(&log).is_some_and(|now| !is_empty(&now)))
         };
-        if is_same_sealer && newer.outlook(&log).as_ref().is_some_and(is_empty) && has_sealed() {
+        if is_same_sealer && newer.table_status(&log).as_ref().is_some_and(is_empty) && has_sealed() {
             let message = format!("{} has none of the chunks that were sealed so far", store.url());
             return Err(sealer::Error::plan("store", message));
         }
@@ -334,15 +334,15 @@ impl Output {
         let planned =
             plan.tables.iter().filter_map(|table| table.file.strip_suffix(".parquet")).chain(rejected);
         let mut names: BTreeSet<String> = planned.map(str::to_owned).collect();
-        if let Some(outlook) = self.outlook() {
-            names.extend(outlook.dataset.all_tables().map(str::to_owned));
+        if let Some(table_status) = self.table_status() {
+            names.extend(table_status.dataset.all_tables().map(str::to_owned));
         }
         Ok(names.into_iter().collect())
     }
 
     /// Returns each table's name and row count as of the last poll for new manifests. Does not contact the store.
     pub fn row_counts(&self) -> Vec<(String, Option<u64>)> {
-        let cached = self.outlook().map(|outlook| outlook.dataset);
+        let cached = self.table_status().map(|table_status| table_status.dataset);
         let with_rows = |name: String| {
             let rows = cached.as_ref().map(|dataset| dataset.rows(&name));
             (name, rows)
@@ -393,9 +393,9 @@ impl Output {
 
     /// Returns what is cached about the dataset besides its rows, such as its chunks and its first unsealed record.
     /// Does not contact the store.
-    pub(crate) fn outlook(&self) -> Option<Outlook> {
+    pub(crate) fn table_status(&self) -> Option<TableStatus> {
         let (tables, log) = self.tables().ok()?;
-        tables.live.outlook(&log)
+        tables.live.table_status(&log)
     }
 
     /// Returns whether the last poll for new manifests and the last query snapshot succeeded, and no data file is known

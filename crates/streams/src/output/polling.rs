@@ -57,7 +57,7 @@ impl Output {
         let sealed = log.consumer_status(&plan.consumer)?.and_then(|sealer| sealer.position);
         // `None` if the store has to be read first.
         let lacks_chunks =
-            || Some(live.outlook(log)?.first_unsealed.is_some_and(|first| Some(first) <= sealed));
+            || Some(live.table_status(log)?.first_unsealed.is_some_and(|first| Some(first) <= sealed));
 
         let status = locked(&self.status);
         let interval = if status.is_queried && shared.is_none() {
@@ -96,12 +96,12 @@ impl Output {
         let is_elsewhere = self.settings().sealing == SealingMode::External;
         let next_chunk = is_elsewhere
             .then(|| NextChunk { is_due: live.is_due(log), bytes: unsealed_bytes(plan, log, sealed) });
-        let outlook = live.outlook(log);
-        locked(&self.status).record_poll(outlook.as_ref(), next_chunk, self.now());
+        let table_status = live.table_status(log);
+        locked(&self.status).record_poll(table_status.as_ref(), next_chunk, self.now());
 
         // A new dataset version may make maintenance due: another process may have sealed or compacted chunks, or
         // accepted a data loss.
-        let version = outlook.map(|outlook| outlook.dataset.version());
+        let version = table_status.map(|table_status| table_status.dataset.version());
         let previous_version = std::mem::replace(&mut locked(&self.status).version, version);
         if previous_version != version {
             self.wake_keeper();
@@ -127,10 +127,13 @@ impl Output {
     }
 
     fn check_files(&self, tables: &Tables, log: &Reader) -> Result<(), sealer::Error> {
-        let Some(outlook) = tables.live.outlook(log) else { return Ok(()) };
+        let Some(table_status) = tables.live.table_status(log) else { return Ok(()) };
         let is_directory = tables.store.url().starts_with("file:");
-        let missing =
-            locked(&self.file_check).check(&tables.store, is_directory, outlook.dataset.shared_chunks())?;
+        let missing = locked(&self.file_check).check(
+            &tables.store,
+            is_directory,
+            table_status.dataset.shared_chunks(),
+        )?;
         locked(&self.status).missing_files = missing;
         Ok(())
     }

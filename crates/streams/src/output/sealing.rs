@@ -124,8 +124,8 @@ impl Output {
             Some(Step::Sealed(chunk)) => {
                 self.wake_keeper();
                 source.report(OutputEvent::Sealed(chunk, started.sealer.rejected()));
-                if let Some(untaken) = started.sealer.untaken() {
-                    source.report(OutputEvent::Untaken(untaken));
+                if let Some(unmapped) = started.sealer.unmapped() {
+                    source.report(OutputEvent::UnmappedValues(unmapped));
                 }
             }
             Some(Step::Overtaken) => source.report(OutputEvent::LostRace),
@@ -256,8 +256,8 @@ fn rewritten_bytes(Tables { plan, live, .. }: &Tables, log: &Reader) -> u64 {
         return 0;
     }
     let lacks_pin = |schema: &Shape| pins.iter().any(|pin| !schema.has_pin(pin));
-    let Some(outlook) = live.outlook(log) else { return 0 };
-    let table = outlook.dataset;
+    let Some(table_status) = live.table_status(log) else { return 0 };
+    let table = table_status.dataset;
     if !table.shape().is_some_and(lacks_pin) {
         return 0;
     }

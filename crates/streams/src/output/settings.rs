@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sealer::{Manifest, Misfits, PinGuard, Plan, Store, Untaken};
+use sealer::{Manifest, Misfits, PinGuard, Plan, Store, UnmappedValues};
 
 use crate::id_set::IdSet;
 
@@ -107,7 +107,7 @@ pub enum OutputEvent<'a> {
     /// The sealer has sealed a chunk. The second field describes the records that it rejected, if any.
     Sealed(&'a Manifest, Option<&'a Misfits>),
     /// Reports the values that fit no column of the chunk that was just sealed.
-    Untaken(&'a Untaken),
+    UnmappedValues(&'a UnmappedValues),
     /// Another sealer has published a chunk first.
     LostRace,
     /// Some unsealed records have no block number, so they cannot be assigned to a chunk.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quantity::{counted, show_duration};
 use rtrans::TransId;
-use sealer::{Error, Halt, Misfits, Outlook, Shape, Step};
+use sealer::{Error, Halt, Misfits, Shape, Step, TableStatus};
 
 use crate::condition::{Condition, ConditionKind};
 use crate::file_check;
@@ -86,12 +86,12 @@ impl OutputStatus {
     /// another process seals.
     pub(super) fn record_poll(
         &mut self,
-        outlook: Option<&Outlook>,
+        table_status: Option<&TableStatus>,
         next_chunk: Option<NextChunk>,
         now: Duration,
     ) {
-        self.halt = outlook.and_then(|outlook| outlook.halt.clone());
-        let first_unsealed = outlook.and_then(|outlook| outlook.first_unsealed);
+        self.halt = table_status.and_then(|table_status| table_status.halt.clone());
+        let first_unsealed = table_status.and_then(|table_status| table_status.first_unsealed);
         if let Some(NextChunk { is_due, bytes }) = next_chunk {
             if !is_due {
                 self.pending_chunk = None;
@@ -102,17 +102,17 @@ impl OutputStatus {
             self.sealer_failure = None;
         }
         self.first_unsealed = first_unsealed;
-        let Some(outlook) = outlook else { return };
-        self.misfits = outlook.dataset.shape().map_or(0, Shape::misfits);
-        self.sealed_bytes = outlook.dataset.sealed_bytes();
-        let rejected = outlook.dataset.rejected();
+        let Some(table_status) = table_status else { return };
+        self.misfits = table_status.dataset.shape().map_or(0, Shape::misfits);
+        self.sealed_bytes = table_status.dataset.sealed_bytes();
+        let rejected = table_status.dataset.rejected();
         let has_new_rejections = match self.rejected.replace(rejected) {
             Some(previous) => rejected > previous,
             // Rejected records that were sealed before this process started are not reported.
-            None => outlook.misfits.is_some(),
+            None => table_status.misfits.is_some(),
         };
         if has_new_rejections {
-            self.record_rejection(outlook.misfits.as_ref(), now);
+            self.record_rejection(table_status.misfits.as_ref(), now);
         }
         if rejected == 0 {
             self.rejected_at = None;

@@ -80,8 +80,8 @@ impl NamedStream {
     pub(crate) fn look_up_columns(&self, lookup: LookUpColumns) -> Result<FoundColumns, Error> {
         let requested = self.state.metadata().pins();
         if lookup.may_be_stale
-            && let Some(outlook) = self.output.outlook()
-            && let Some(shape) = outlook.dataset.shape()
+            && let Some(table_status) = self.output.table_status()
+            && let Some(shape) = table_status.dataset.shape()
         {
             let found = lookup.clone().in_table(shape, &requested);
             let is_settled = |(column, pin): (&DeclaredColumn, &Pin)| {
@@ -246,7 +246,9 @@ impl NamedStream {
     /// decimals of its records, or return NULL. Unless the table has yet to see records of that directory, a rewrite is
     /// left to the sealer, and delays no start.
     pub(crate) fn apply_recovered_types(&self) -> Result<(), Error> {
-        let Some(table) = self.output.outlook().map(|outlook| outlook.dataset) else { return Ok(()) };
+        let Some(table) = self.output.table_status().map(|table_status| table_status.dataset) else {
+            return Ok(());
+        };
         let lacks_types =
             table.shape().is_some_and(|shape| self.pins_missing_in(shape).iter().any(Pin::is_guess));
         if !lacks_types {

@@ -464,7 +464,7 @@ impl PlanSource for NamedState {
             OutputEvent::Started(_)
             | OutputEvent::LostRace
             | OutputEvent::Unplaced(_)
-            | OutputEvent::Untaken(_) => {}
+            | OutputEvent::UnmappedValues(_) => {}
         }
     }
 }

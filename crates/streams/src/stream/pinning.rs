@@ -196,7 +196,9 @@ impl NamedStream {
         })?;
 
         output.refresh()?;
-        self.adopt_drops_of(output.outlook().as_ref().and_then(|outlook| outlook.dataset.shape()))?;
+        self.adopt_drops_of(
+            output.table_status().as_ref().and_then(|table_status| table_status.dataset.shape()),
+        )?;
         output.wake_keeper();
         // Engines that read the store must lose a dropped column now too. Maintenance reports a failure.
         let _retried = output.publish_iceberg();

@@ -69,15 +69,16 @@ impl NamedStream {
             stats.unsealed_age = Some(backlog.age);
         }
 
-        if let Some(outlook) = self.output.outlook() {
-            let table = &outlook.dataset;
+        if let Some(table_status) = self.output.table_status() {
+            let table = &table_status.dataset;
             let sealed: u64 = table
                 .shared_chunks()
                 .iter()
                 .flat_map(|chunk| chunk.files.values())
                 .map(|file| file.rows)
                 .sum();
-            stats.rows = Some(sealed + outlook.first_unsealed.map_or(0, |first| records_from(&log, first)));
+            stats.rows =
+                Some(sealed + table_status.first_unsealed.map_or(0, |first| records_from(&log, first)));
             stats.bytes = table.sealed_bytes();
             stats.chunks = table.shared_chunks().len();
             stats.misfits = table.shape().map_or(0, sealer::Shape::misfits);

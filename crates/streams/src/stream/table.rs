@@ -154,12 +154,12 @@ impl NamedStream {
     /// them.
     fn trim_expired(&self) {
         let NamedStream { state, output, .. } = self;
-        let Some(outlook) = output.outlook() else { return };
+        let Some(table_status) = output.table_status() else { return };
         if state.settings().maintenance.expire.is_empty() {
             return;
         }
-        let Some(next) = outlook.first_unsealed else { return };
-        let chunks = outlook.dataset.shared_chunks();
+        let Some(next) = table_status.first_unsealed else { return };
+        let chunks = table_status.dataset.shared_chunks();
         let has_rows = |chunk: &&SharedChunk| chunk.files.values().any(|file| file.rows > 0);
         let first = chunks.iter().find(has_rows);
         let last = chunks.last();

@@ -185,7 +185,7 @@ impl World {
     fn encoded_after_append(&self, time: Duration) -> u64 {
         self.append(1, FITTING);
         self.after(time);
-        self.output().outlook().unwrap().dataset.rows("t")
+        self.output().table_status().unwrap().dataset.rows("t")
     }
 
     fn requests(&self) -> u64 {

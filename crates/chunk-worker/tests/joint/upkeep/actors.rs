@@ -13,7 +13,7 @@ use sealer::{
 };
 
 use crate::bucket::FILE;
-use crate::followers::{Deaf, Files, expect_no_overlap, following, hex, open_hold};
+use crate::followers::{Deaf, Files, expect_no_overlap, following, hex, open_manager};
 use crate::turns::{Gate, Start};
 use crate::upkeep::GRACE;
 use crate::upkeep::judge::records_in;
@@ -277,16 +277,17 @@ pub(super) fn follower(site: &Site, gate: &Gate, _: usize) {
     let files = Arc::new(Files { objects: Arc::clone(&site.bucket.objects), is_calm: true });
     let mut start = gate.begin();
     while start.is_some() {
-        let (runtime, hold) = open_hold(&sim, &files);
+        let (runtime, manager) = open_manager(&sim, &files);
         let chain = ManifestChain::of(&site.bucket.store_behind(gate));
-        let mut follower = Follower::new(&hold, following(), Some(chain), None);
+        let mut follower = Follower::new(&manager, following(), Some(chain), None);
         loop {
             let known = site.bucket.judge().truth.next_sequence();
             let rounds = runtime.block_on(async {
                 for id in follower.round(&mut Deaf).await? {
                     // Its files may be gone by now, and the hold would try again until the next round.
-                    while hold.get_chunk(id).is_none() && hold.status(id).unwrap().last_error.is_none() {
-                        drop(tokio::time::timeout(Duration::from_millis(20), hold.chunk_ready(id)).await);
+                    while manager.get_chunk(id).is_none() && manager.status(id).unwrap().last_error.is_none()
+                    {
+                        drop(tokio::time::timeout(Duration::from_millis(20), manager.chunk_ready(id)).await);
                     }
                 }
                 follower.round(&mut Deaf).await
@@ -294,11 +295,11 @@ pub(super) fn follower(site: &Site, gate: &Gate, _: usize) {
             assert!(rounds.is_ok() || gate.is_hit(), "a follower fails without a cause: {rounds:?}");
             let mut judge = site.bucket.judge();
             if judge.truth.next_sequence() == known && !gate.is_hit() {
-                expect_no_overlap(&hold);
+                expect_no_overlap(&manager);
                 let live: BTreeSet<String> =
                     judge.truth.live().iter().map(|chunk| chunk.chunk.clone()).collect();
                 assert_eq!(
-                    hold.list_chunks().iter().map(hex).collect::<BTreeSet<_>>(),
+                    manager.list_chunks().iter().map(hex).collect::<BTreeSet<_>>(),
                     live,
                     "a hold equals the live chunks"
                 );

@@ -9,7 +9,7 @@ use cli::args::stream::WatchedArguments;
 use cli::process::exit::{Cause, CommandError, CommandResult, Exit};
 use cli::process::runtime::current_thread_runtime;
 use client::client::ApiClient;
-use data_manager::Hold;
+use data_manager::DataManagerImpl;
 use reqwest::Method;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -62,11 +62,12 @@ impl StatusSource {
         operation: &StatusOperation,
     ) -> CommandResult<StatusSnapshot> {
         let StatusSource::Server { client, is_explicit: is_named } = self else {
-            let open: fn(&Context) -> CommandResult<Hold> = if matches!(operation, StatusOperation::Through) {
-                Context::open_for_reading
-            } else {
-                Context::open_unlocked
-            };
+            let open: fn(&Context) -> CommandResult<DataManagerImpl> =
+                if matches!(operation, StatusOperation::Through) {
+                    Context::open_for_reading
+                } else {
+                    Context::open_unlocked
+                };
             return context.access(open)?.run(operation);
         };
 

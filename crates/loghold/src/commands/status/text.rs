@@ -85,9 +85,10 @@ fn status_lines(
         lines.extend(stream_lines(report));
     }
     lines.extend(tables.iter().map(|table| ("table", table_line(table))));
-    let is_hold_used = !status.datasets.is_empty() || status.missing_chunks > 0 || status.chunks.partial > 0;
-    if is_hold_used || (streams.is_none() && tables.is_empty()) {
-        lines.extend(hold_lines(status));
+    let is_manager_used =
+        !status.datasets.is_empty() || status.missing_chunks > 0 || status.chunks.partial > 0;
+    if is_manager_used || (streams.is_none() && tables.is_empty()) {
+        lines.extend(manager_lines(status));
         if let Some(rate) = download_rate {
             lines.push(("coming", rate));
         }
@@ -163,7 +164,7 @@ fn sparkline(minutes: &[u64]) -> String {
     sums.iter().map(|sum| bar(sum).unwrap_or('·')).collect()
 }
 
-fn hold_lines(report: &StatusReport) -> Vec<(&'static str, String)> {
+fn manager_lines(report: &StatusReport) -> Vec<(&'static str, String)> {
     let chunks = &report.chunks;
     let mut parts = vec![format!("{} ready ({})", chunks.ready, show_bytes(chunks.ready_bytes))];
     let others = [

@@ -9,7 +9,7 @@ use cli::process::exit::{CommandResult, Exit};
 use cli::terminal::output::print_lines;
 
 pub(crate) fn run(context: &Context, arguments: &FilesArguments) -> CommandResult<Exit> {
-    let open = if arguments.lease.is_some() { Context::open_hold } else { Context::open_for_reading };
+    let open = if arguments.lease.is_some() { Context::open_manager } else { Context::open_for_reading };
     let found = context.access(open)?.run(arguments)?;
     print_lines(context.settings.format, &found.files, |file| {
         file.path.to_path_buf().into_os_string().into_encoded_bytes()

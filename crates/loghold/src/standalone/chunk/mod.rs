@@ -20,7 +20,7 @@ pub(crate) fn run(command: ChunkCommand, settings: Settings) -> CommandResult<Ex
     match command {
         ChunkCommand::Get(arguments) => get::run(&context, &arguments),
         ChunkCommand::Rm(arguments) => {
-            print_chunks(format, &context.access(Context::open_hold)?.run(&arguments)?)
+            print_chunks(format, &context.access(Context::open_manager)?.run(&arguments)?)
         }
         ChunkCommand::Ls(arguments) => {
             let mut reports = Vec::new();
@@ -38,7 +38,7 @@ pub(crate) fn run(command: ChunkCommand, settings: Settings) -> CommandResult<Ex
         }
         ChunkCommand::Why(arguments) => why::run(&context, &arguments),
         ChunkCommand::Wait(arguments) => {
-            context.access(Context::open_hold)?.run(&arguments)?;
+            context.access(Context::open_manager)?.run(&arguments)?;
             Ok(Exit::Done)
         }
         ChunkCommand::Files(arguments) => files::run(&context, &arguments),

@@ -10,7 +10,8 @@ use quantity::counted;
 const HEADINGS: [&str; 4] = ["CHUNK", "STATE", "DAMAGE", "ERROR"];
 
 pub(crate) fn run(context: &Context, arguments: &VerifyArguments) -> CommandResult<Exit> {
-    let VerifyOutcome { damaged: damages, stopped } = context.access(Context::open_hold)?.run(arguments)?;
+    let VerifyOutcome { damaged: damages, stopped } =
+        context.access(Context::open_manager)?.run(arguments)?;
     print_rows(context.settings.format, &HEADINGS, &damages, |damage| {
         let state = if damage.is_healed { "healed" } else { "damaged" };
         let error = damage.error.clone().unwrap_or_default();

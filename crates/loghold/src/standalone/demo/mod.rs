@@ -82,7 +82,7 @@ fn run_steps(format: OutputFormat, data_dir: &Path, chunks: Vec<DemoChunk>) -> C
     printed?;
     out.finish()?;
     result.map_err(|error| match error {
-        steps::Error::Hold(error) => error.into(),
+        steps::Error::DataManagerImpl(error) => error.into(),
         steps::Error::Io(message, error) => CommandError::io(message, &error),
         steps::Error::Corrupt(message) => CommandError::new(Exit::Corrupt, message),
         steps::Error::CheckFailed(message) => CommandError::new(Exit::Error, message),

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use data_manager::data_chunk::{ChunkId, DataChunk, dataset_id};
 use data_manager::options::{Network, Options};
 use data_manager::verify::Verify;
-use data_manager::{ChunkRef, Hold};
+use data_manager::{ChunkRef, DataManagerImpl};
 use host::{Clock, Disk};
 use quantity::{counted, show_bytes};
 use sha2::{Digest, Sha256};
@@ -76,7 +76,7 @@ impl fmt::Display for Step {
 pub(super) enum Error {
     /// The data manager returned an error.
     #[error(transparent)]
-    Hold(#[from] data_manager::Error),
+    DataManagerImpl(#[from] data_manager::Error),
     /// An I/O operation failed. The string names the operation.
     #[error("{0}: {1}")]
     Io(&'static str, io::Error),
@@ -131,13 +131,13 @@ pub(super) fn run(
     demo.read_log_as_table()?;
     let served = demo.serve(chunks)?;
 
-    let hold = Hold::open(demo.options())?;
-    demo.download(&hold, &served)?;
-    demo.find(&hold, &served)?;
-    demo.download_missing_chunk(&hold, &served)?;
-    demo.delete_pinned_chunk(&hold, &served)?;
-    demo.repair_corruption(&hold, &served)?;
-    drop(hold);
+    let manager = DataManagerImpl::open(demo.options())?;
+    demo.download(&manager, &served)?;
+    demo.find(&manager, &served)?;
+    demo.download_missing_chunk(&manager, &served)?;
+    demo.delete_pinned_chunk(&manager, &served)?;
+    demo.repair_corruption(&manager, &served)?;
+    drop(manager);
 
     demo.restart(&served)?;
     demo.read_through_bucket_cache(&served)
@@ -216,15 +216,15 @@ impl Demo<'_> {
     }
 
     /// Requests all chunks, and checks that all but the missing one are downloaded intact despite the faults.
-    fn download(&mut self, hold: &Hold, served: &ServedDataset) -> Result<()> {
+    fn download(&mut self, manager: &DataManagerImpl, served: &ServedDataset) -> Result<()> {
         for descriptor in &served.descriptors {
-            hold.download_chunk(descriptor.clone())?;
+            manager.download_chunk(descriptor.clone())?;
         }
 
         let mut bytes = 0;
         let mut files = Vec::new();
         for descriptor in served.descriptors.iter().skip(1) {
-            let chunk = hold.wait_chunk(descriptor.id, WAIT_TIMEOUT)?;
+            let chunk = manager.wait_chunk(descriptor.id, WAIT_TIMEOUT)?;
             bytes += chunk.bytes();
             files.push(check_digests(&chunk, descriptor)?);
         }
@@ -235,8 +235,8 @@ impl Demo<'_> {
             counted(served.descriptors.len() - 1, "chunk"),
             show_bytes(bytes),
             served.server.requests(),
-            show_bytes(hold.totals().fetched_bytes),
-            hold.sources().iter().map(|source| source.failures).sum::<u64>(),
+            show_bytes(manager.totals().fetched_bytes),
+            manager.sources().iter().map(|source| source.failures).sum::<u64>(),
             self.data_dir.display(),
         );
         let first = files.into_iter().next().unwrap_or_default();
@@ -248,12 +248,12 @@ impl Demo<'_> {
     }
 
     /// Looks up every downloaded block, measures the lookup latency, and reports why the first chunk is unavailable.
-    fn find(&mut self, hold: &Hold, served: &ServedDataset) -> Result<()> {
+    fn find(&mut self, manager: &DataManagerImpl, served: &ServedDataset) -> Result<()> {
         let dataset = dataset_id(DATASET);
         let mut found = 0;
         for chunk in served.chunks.iter().skip(1) {
             for block in chunk.blocks.clone() {
-                if hold.find_chunk(dataset, block).is_none_or(|pin| pin.block_range() != chunk.blocks) {
+                if manager.find_chunk(dataset, block).is_none_or(|pin| pin.block_range() != chunk.blocks) {
                     return Err(failed(format!("block {block} was not found in its chunk")));
                 }
                 found += 1;
@@ -263,12 +263,12 @@ impl Demo<'_> {
         let first = served.chunks.get(1).map_or(0, |chunk| chunk.blocks.start);
         let started_at = self.clock.monotonic();
         for _ in 0..TIMED_LOOKUPS {
-            std::hint::black_box(hold.find_chunk(dataset, std::hint::black_box(first)));
+            std::hint::black_box(manager.find_chunk(dataset, std::hint::black_box(first)));
         }
         let each = self.clock.monotonic().saturating_sub(started_at) / TIMED_LOOKUPS;
 
         let missing = served.chunks.first().map_or(0, |chunk| chunk.blocks.start);
-        let why = hold.why(dataset, missing);
+        let why = manager.why(dataset, missing);
         let reason = why.first().and_then(|status| status.last_error.clone()).unwrap_or_default();
         let proof = format!(
             "{found} of {found} blocks found in their chunks; find, pin and unpin: {} ns\nwhy block \
@@ -279,18 +279,18 @@ impl Demo<'_> {
     }
 
     /// Adds the missing chunk to the web server, and downloads it with new URLs, as after renewing presigned URLs.
-    fn download_missing_chunk(&mut self, hold: &Hold, served: &ServedDataset) -> Result<()> {
+    fn download_missing_chunk(&mut self, manager: &DataManagerImpl, served: &ServedDataset) -> Result<()> {
         let Some(descriptor) = served.descriptors.first() else { return Ok(()) };
         served.server.add(served.chunks.iter().take(1).flat_map(|chunk| files_by_path(0, chunk)));
         let mut refreshed = descriptor.clone();
         for url in refreshed.files.values_mut() {
             *url = url.replacen('#', "?signature=fresh#", 1);
         }
-        hold.download_chunk(refreshed)?;
+        manager.download_chunk(refreshed)?;
 
-        let chunk = hold.wait_chunk(descriptor.id, WAIT_TIMEOUT)?;
+        let chunk = manager.wait_chunk(descriptor.id, WAIT_TIMEOUT)?;
         let files = check_digests(&chunk, descriptor)?;
-        let coverage = hold.coverage(dataset_id(DATASET));
+        let coverage = manager.coverage(dataset_id(DATASET));
         let proof = format!("available blocks: {coverage:?}");
         self.report_with_files(
             "the missing object appears: its chunk is requested with new URLs, and downloaded at once",
@@ -300,19 +300,19 @@ impl Demo<'_> {
     }
 
     /// Checks that a deleted chunk is hidden at once, but that its files remain until the reader drops its pin.
-    fn delete_pinned_chunk(&mut self, hold: &Hold, served: &ServedDataset) -> Result<()> {
+    fn delete_pinned_chunk(&mut self, manager: &DataManagerImpl, served: &ServedDataset) -> Result<()> {
         let Some(descriptor) = served.descriptors.get(1) else { return Ok(()) };
-        let pin = hold.get_chunk(descriptor.id).ok_or_else(|| failed("a chunk that was ready is gone"))?;
+        let pin = manager.get_chunk(descriptor.id).ok_or_else(|| failed("a chunk that was ready is gone"))?;
 
-        hold.delete_chunk(descriptor.id);
-        if hold.find_chunk(descriptor.dataset_id, descriptor.block_range.start).is_some() {
+        manager.delete_chunk(descriptor.id);
+        if manager.find_chunk(descriptor.dataset_id, descriptor.block_range.start).is_some() {
             return Err(failed("a deleted chunk was found"));
         }
         let files = check_digests(&pin, descriptor)?;
 
         let started_at = self.clock.monotonic();
         drop(pin);
-        hold.wait_gone(descriptor.id, WAIT_TIMEOUT)?;
+        manager.wait_gone(descriptor.id, WAIT_TIMEOUT)?;
         let took = self.clock.monotonic().saturating_sub(started_at);
         let proof = format!(
             "hidden at once; removed {:.1} ms after the pin was dropped; its files were intact while \
@@ -327,22 +327,22 @@ impl Demo<'_> {
     }
 
     /// Flips a bit on disk, and checks that verification detects it and that the chunk is downloaded again.
-    fn repair_corruption(&mut self, hold: &Hold, served: &ServedDataset) -> Result<()> {
+    fn repair_corruption(&mut self, manager: &DataManagerImpl, served: &ServedDataset) -> Result<()> {
         let Some(descriptor) = served.descriptors.first() else { return Ok(()) };
         let path = {
             let pin =
-                hold.get_chunk(descriptor.id).ok_or_else(|| failed("a chunk that was ready is gone"))?;
+                manager.get_chunk(descriptor.id).ok_or_else(|| failed("a chunk that was ready is gone"))?;
             pin.path().join(descriptor.files.keys().min().map_or("", String::as_str))
         };
         flip_a_bit(&path)?;
 
         let request = Verify { chunks: vec![descriptor.id], ..Verify::default() };
-        let report = hold.verify(request)?.wait().ok_or_else(|| failed("the data manager was closed"))?;
+        let report = manager.verify(request)?.wait().ok_or_else(|| failed("the data manager was closed"))?;
         let [(_, reason)] = report.damaged.as_slice() else {
             return Err(failed("the corruption was not detected"));
         };
 
-        let chunk = hold.wait_chunk(descriptor.id, WAIT_TIMEOUT)?;
+        let chunk = manager.wait_chunk(descriptor.id, WAIT_TIMEOUT)?;
         let files = check_digests(&chunk, descriptor)?;
         let proof = format!("found: {reason}\nquarantined, downloaded again, verified");
         self.report_with_files(
@@ -355,13 +355,13 @@ impl Demo<'_> {
     /// Reopens the data manager, and checks that it finds all chunks except the deleted one.
     fn restart(&mut self, served: &ServedDataset) -> Result<()> {
         let started_at = self.clock.monotonic();
-        let hold = Hold::open(self.options())?;
+        let manager = DataManagerImpl::open(self.options())?;
         // The first chunk arrived last, and is still here. The second one was deleted.
         let first = served.chunks.first().map_or(0, |chunk| chunk.blocks.start);
-        let pin = hold.find_chunk(dataset_id(DATASET), first);
+        let pin = manager.find_chunk(dataset_id(DATASET), first);
         let took = self.clock.monotonic().saturating_sub(started_at);
 
-        let found = hold.list_chunks().len();
+        let found = manager.list_chunks().len();
         if found != served.chunks.len() - 1 {
             return Err(failed(format!("{found} chunks were found again, not {}", served.chunks.len() - 1)));
         }

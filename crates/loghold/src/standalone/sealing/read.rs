@@ -16,7 +16,7 @@ use cli::process::stop::StopFlag;
 use cli::terminal::notes::Notes;
 use cli::terminal::output::OutputWriter;
 use cli::text::block_range::{format_block_ranges, parse_open_block_range};
-use data_manager::Hold;
+use data_manager::DataManagerImpl;
 use sealer::{Covered, Line, Reading, Store};
 use serde_json::{Value, json};
 
@@ -77,8 +77,8 @@ fn with_chunk_cache(store: Store, settings: &Settings) -> Store {
     if settings.data_dirs().is_empty() {
         return store;
     }
-    match ensure_data_dirs(settings).and_then(|()| Ok(Hold::look(settings.hold_options()?)?)) {
-        Ok(hold) => store.with_copies(Arc::new(LocalCopies(hold))),
+    match ensure_data_dirs(settings).and_then(|()| Ok(DataManagerImpl::look(settings.manager_options()?)?)) {
+        Ok(manager) => store.with_copies(Arc::new(LocalCopies(manager))),
         Err(failure) => {
             let notes = Notes::new(settings);
             if notes.is_verbose() {

@@ -90,8 +90,8 @@ fn report_step(sealer: &Sealer, step: &Step, out: &mut OutputWriter, notes: &Not
     match step {
         Step::Sealed(chunk) => {
             print_sealed(chunk, sealer.rejected(), out, notes)?;
-            if let Some(untaken) = sealer.untaken() {
-                report_dropped_values(notes, untaken);
+            if let Some(unmapped) = sealer.unmapped() {
+                report_dropped_values(notes, unmapped);
             }
         }
         Step::Overtaken => notes.note(LOST_RACE),

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use data_manager::Hold;
+use data_manager::DataManagerImpl;
 use data_manager::data_chunk::ChunkId;
 use data_manager::event::Event;
 use data_manager::status::ChunkState;
@@ -38,7 +38,7 @@ const MANIFEST_BYTES_MAX: u64 = 1 << 20;
 /// The files of all chunks in the hold, indexed by source URL.
 #[derive(Debug, Clone)]
 pub(crate) struct LocalChunkFiles {
-    hold: Hold,
+    manager: DataManagerImpl,
     by_url: Arc<RwLock<HashMap<String, LocalChunkFile>>>,
 }
 
@@ -53,14 +53,14 @@ struct LocalChunkFile {
 impl LocalChunkFiles {
     /// Starts a thread that indexes the existing chunks, and new chunks as they arrive. Until a file is indexed, it is
     /// read from the bucket.
-    pub(crate) fn start(hold: &Hold) -> std::io::Result<LocalChunkFiles> {
-        let files = LocalChunkFiles { hold: hold.clone(), by_url: Arc::default() };
+    pub(crate) fn start(manager: &DataManagerImpl) -> std::io::Result<LocalChunkFiles> {
+        let files = LocalChunkFiles { manager: manager.clone(), by_url: Arc::default() };
         let followed = files.clone();
         let thread = std::thread::Builder::new().name("held-files".to_owned());
         thread.spawn(move || {
             // Subscribe to the hold's events before scanning its existing chunks, so that no chunk is missed in
             // between.
-            let mut events = followed.hold.watch();
+            let mut events = followed.manager.watch();
             followed.index_all();
             while let Some(event) = events.wait() {
                 match event {
@@ -74,7 +74,7 @@ impl LocalChunkFiles {
     }
 
     fn index_all(&self) {
-        let statuses = self.hold.statuses().into_iter();
+        let statuses = self.manager.statuses().into_iter();
         statuses
             .filter(|status| status.state == ChunkState::Ready)
             .for_each(|status| self.index_chunk(status.id));
@@ -83,7 +83,7 @@ impl LocalChunkFiles {
     fn index_chunk(&self, id: ChunkId) {
         // Chunks stored in another program's directory layout have no `_chunk.json`. They are not indexed, so their
         // files are read from the bucket.
-        let Some(chunk) = self.hold.get_chunk(id) else { return };
+        let Some(chunk) = self.manager.get_chunk(id) else { return };
         let Some(manifest) = read_manifest(chunk.path()) else { return };
         let published = UNIX_EPOCH + Duration::from_secs(manifest.published_unix);
         let mut by_url = self.by_url.write().unwrap_or_else(PoisonError::into_inner);
@@ -118,7 +118,7 @@ impl LocalObjects {
         let by_url = self.files.by_url.read().unwrap_or_else(PoisonError::into_inner);
         let held = by_url.get(&address).cloned()?;
         drop(by_url);
-        let chunk = self.files.hold.get_chunk(held.chunk)?;
+        let chunk = self.files.manager.get_chunk(held.chunk)?;
         let file = Disk::open(chunk.path()).and_then(|disk| disk.open_file(Path::new(&held.name))).ok()?;
         let is_complete = file.len().ok()? == held.size;
         is_complete.then(|| (held, LocalCopy::new(file, chunk)))

@@ -2,4 +2,4 @@
 
 pub(crate) mod coverage;
 #[expect(clippy::unnecessary_wraps, clippy::needless_pass_by_value, reason = "all routes have one signature")]
-pub(crate) mod hold;
+pub(crate) mod manager;

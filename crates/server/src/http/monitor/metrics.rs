@@ -109,7 +109,7 @@ impl MetricsSnapshot {
     fn collect(api: &ApiState) -> MetricsSnapshot {
         let server = &api.server;
         let current = server.current();
-        let hold = &current.worker.hold;
+        let manager = &current.worker.manager;
         let log = current.logs.appendable.as_ref();
         let engines = &current.s3;
         let consumers =
@@ -120,7 +120,7 @@ impl MetricsSnapshot {
         // Two plans may use the same dataset name, but a series must be unique. Keep the larger backlog.
         sealers.sort_by(|a, b| a.dataset.cmp(&b.dataset).then(b.records.cmp(&a.records)));
         sealers.dedup_by(|a, b| a.dataset == b.dataset);
-        let conditions = server.health.conditions(hold);
+        let conditions = server.health.conditions(manager);
 
         MetricsSnapshot {
             streams: server
@@ -129,10 +129,10 @@ impl MetricsSnapshot {
                 .is_some()
                 .then(|| StreamMetrics::collect(&server.streams, &conditions)),
             named_logs: server.streams.named().iter().filter_map(|stream| stream.metrics()).collect(),
-            totals: hold.totals(),
-            dirs: hold.data_dirs(),
-            sources: hold.sources(),
-            leases: hold.leases().len(),
+            totals: manager.totals(),
+            dirs: manager.data_dirs(),
+            sources: manager.sources(),
+            leases: manager.leases().len(),
             cache: engines.cache().map(|(cache, _)| cache.counters()),
             log: log.and_then(Stream::metrics).map(Box::new),
             log_free_bytes: [log.and_then(|log| log.location().free_bytes()), server.streams.free_bytes()]
@@ -255,7 +255,7 @@ impl Collector for MetricsSnapshot {
         if let Some(streams) = &self.streams {
             streams.write(&mut writer)?;
         }
-        self.write_hold(&mut writer)?;
+        self.write_manager(&mut writer)?;
         self.write_disks(&mut writer)?;
         self.write_fleet(&mut writer)?;
         self.write_traffic(&mut writer)?;
@@ -301,7 +301,7 @@ impl MetricsSnapshot {
         })
     }
 
-    fn write_hold(&self, writer: &mut MetricsWriter<'_>) -> fmt::Result {
+    fn write_manager(&self, writer: &mut MetricsWriter<'_>) -> fmt::Result {
         let totals = &self.totals;
         let mut build = writer.0.encode_descriptor("build", "The Loghold version", None, MetricType::Info)?;
         build.encode_info(&[("version", env!("CARGO_PKG_VERSION"))])?;

@@ -139,13 +139,13 @@ pub(crate) fn openapi(call: &RequestContext, _: NoParams) -> Result<Json<Value>,
 }
 
 pub(crate) fn status(call: &RequestContext, _: NoParams) -> Result<Json<StatusReport>, Problem> {
-    let status = StatusReport::collect(&call.reloadable.worker.hold, &call.api.server.health);
+    let status = StatusReport::collect(&call.reloadable.worker.manager, &call.api.server.health);
     let permissions = &call.sender.permissions;
     Ok(Json(if permissions.allows_all(Scope::Monitor) { status } else { redact_status(status, permissions) }))
 }
 
 pub(crate) fn bundle(call: &RequestContext, _: NoParams) -> Result<Json<Bundle>, Problem> {
-    Ok(Json(Bundle::collect(&call.reloadable.worker.hold, &call.api.server.health)))
+    Ok(Json(Bundle::collect(&call.reloadable.worker.manager, &call.api.server.health)))
 }
 
 /// Filters the status report for a token that can read only some streams. Removes the data of the data manager and the
@@ -254,7 +254,7 @@ pub(crate) fn events(call: &RequestContext, params: EventsParams) -> Result<Resp
             encode_event(
                 id_line,
                 "status",
-                &StatusReport::collect(&call.reloadable.worker.hold, &api.server.health),
+                &StatusReport::collect(&call.reloadable.worker.manager, &api.server.health),
             )
         }
     };
@@ -276,9 +276,9 @@ pub(crate) fn events(call: &RequestContext, params: EventsParams) -> Result<Resp
 
 pub(crate) fn overview(api: &ApiState) -> Overview {
     let current = api.server.current();
-    let hold = &current.worker.hold;
-    let status = StatusReport::collect(hold, &api.server.health);
-    let floor = hold.limits().free_bytes_min;
+    let manager = &current.worker.manager;
+    let status = StatusReport::collect(manager, &api.server.health);
+    let floor = manager.limits().free_bytes_min;
 
     let cache = current.s3.cache().map(|(cache, held_bytes_max)| {
         let counters = cache.counters();
@@ -312,9 +312,9 @@ pub(crate) fn overview(api: &ApiState) -> Overview {
         has_streams: api.streams().node_config().is_some(),
         tables: api.server.tables(),
         engines: current.s3_url(),
-        fetched_bytes: hold.totals().fetched_bytes,
+        fetched_bytes: manager.totals().fetched_bytes,
         cache,
-        leases: hold.leases().iter().map(LeaseReport::new).collect(),
+        leases: manager.leases().iter().map(LeaseReport::new).collect(),
         // If the single log cannot be read, `/v1/overview` omits it. `/v1/log` reports the error.
         log: current
             .logs
@@ -328,13 +328,13 @@ pub(crate) fn overview(api: &ApiState) -> Overview {
 
 pub(crate) fn sample(api: &ApiState) -> Sample {
     let current = api.server.current();
-    let hold = &current.worker.hold;
+    let manager = &current.worker.manager;
     let cache = current.s3.cache().map(|(cache, _)| cache.counters());
     Sample {
         unix_ms: unix_ms(),
-        fetched_bytes: hold.totals().fetched_bytes,
+        fetched_bytes: manager.totals().fetched_bytes,
         local_bytes: cache.map_or(0, |counters| counters.local_bytes),
         source_bytes: cache.map_or(0, |counters| counters.source_bytes),
-        free_bytes: hold.data_dirs().iter().map(|dir| dir.free_bytes).collect(),
+        free_bytes: manager.data_dirs().iter().map(|dir| dir.free_bytes).collect(),
     }
 }

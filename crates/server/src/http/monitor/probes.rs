@@ -63,9 +63,9 @@ pub(crate) async fn live(call: RequestContext, _: ProbeParams) -> Result<Respons
 pub(crate) fn ready(call: &RequestContext, params: ProbeParams) -> Result<Response<Body>, Problem> {
     let worker = &call.reloadable.worker;
     let is_verbose = is_on(params.verbose.as_ref());
-    let hold = &worker.hold;
-    let mut checks = checks(hold.wait_looked(Duration::ZERO), &hold.data_dirs(), &worker.unmounted);
-    let mut conditions = call.api.server.health.conditions(hold);
+    let manager = &worker.manager;
+    let mut checks = checks(manager.wait_looked(Duration::ZERO), &manager.data_dirs(), &worker.unmounted);
+    let mut conditions = call.api.server.health.conditions(manager);
     // `/readyz` needs no token, but the details of health conditions may reveal stream names, so they require the
     // `monitor` scope.
     if !call.sender.permissions.allows_all(Scope::Monitor) {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use api::reports::path::PathReport;
 use bytes::Bytes;
-use data_manager::Hold;
+use data_manager::DataManagerImpl;
 use data_manager::data_chunk::{ChunkId, hex_id};
 use data_manager::event::Event;
 use quantity::milliseconds;
@@ -69,10 +69,13 @@ impl EventBus {
         })
     }
 
-    /// Returns a task that publishes the events of a data manager. If a reload has replaced an earlier `Hold`, clients
+    /// Returns a task that publishes the events of a data manager. If a reload has replaced an earlier `DataManagerImpl`, clients
     /// first get a `resync` event, which tells them to request the state again.
-    pub(crate) fn publish_hold_events(self: &Arc<EventBus>, hold: &Hold) -> impl Future<Output = ()> + use<> {
-        let mut watch = hold.watch();
+    pub(crate) fn publish_manager_events(
+        self: &Arc<EventBus>,
+        manager: &DataManagerImpl,
+    ) -> impl Future<Output = ()> + use<> {
+        let mut watch = manager.watch();
         let events = Arc::clone(self);
         if self.buffer.receiver_count() > 0 || self.buffer.borrow().last > 0 {
             self.publish("resync", &json!({ "missed": 0 }));

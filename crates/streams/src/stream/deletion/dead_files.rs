@@ -32,10 +32,12 @@ impl DeadFiles {
 impl NamedStream {
     pub(crate) fn measure_dead_files(&self) {
         let NamedStream { state, output, .. } = self;
-        let (Some(disk), Some(outlook)) = (state.node.store_disk(), output.outlook()) else { return };
+        let (Some(disk), Some(table_status)) = (state.node.store_disk(), output.table_status()) else {
+            return;
+        };
         let table = Path::new(&state.node.config.namespace).join(state.metadata().folder());
-        let chunks = outlook.dataset.shared_chunks();
-        let other_manifests = outlook.dataset.version().saturating_sub(chunks.len() as u64);
+        let chunks = table_status.dataset.shared_chunks();
+        let other_manifests = table_status.dataset.version().saturating_sub(chunks.len() as u64);
         let mut measured = locked(&state.dead_files.0).clone().unwrap_or_default();
         if measured.other_manifests == other_manifests {
             measured.bytes.retain(|path, _| disk.stat(path).is_ok());

@@ -69,7 +69,7 @@ impl NamedStream {
         let _aligned = self.lock_aligned()?;
         // The selection cannot have seen the rows that a repair brings back into a gap. Without one, no request waits for the
         // store, and an outage refuses none.
-        if output.outlook().is_some_and(|outlook| has_gap(&outlook.dataset))
+        if output.table_status().is_some_and(|table_status| has_gap(&table_status.dataset))
             && let Err(refusal @ Error::Invalid(_)) = self.ensure_no_unfinished_repair()
         {
             return Err(refusal);

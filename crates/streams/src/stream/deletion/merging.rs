@@ -46,10 +46,12 @@ impl NamedStream {
     pub(crate) fn find_erased_rows(&self) -> Result<(), Error> {
         let NamedStream { state, output, .. } = self;
         let deletions = &state.metadata().deletions;
-        let Some(outlook) = output.outlook().filter(|_| !deletions.erased.is_empty()) else { return Ok(()) };
+        let Some(table_status) = output.table_status().filter(|_| !deletions.erased.is_empty()) else {
+            return Ok(());
+        };
         let done = deletions.erased.without(&state.erasures.requested()?);
         let mut reappeared = IdSet::default();
-        for ids in ranges_with_erased_rows(&outlook.dataset, self.reader()?.first_id().get(), &done) {
+        for ids in ranges_with_erased_rows(&table_status.dataset, self.reader()?.first_id().get(), &done) {
             reappeared = reappeared.union(&done.within(ids));
         }
         if state.erasures.ensure_no_row_reappeared().is_err() {

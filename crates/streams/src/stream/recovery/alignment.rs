@@ -157,7 +157,9 @@ impl NamedStream {
         state.alignment.may_join.store(false, Ordering::Relaxed);
         state.alignment.is_joining.store(false, Ordering::Relaxed);
         self.merge_deletions(&self.reader()?)?;
-        self.adopt_drops_of(output.outlook().as_ref().and_then(|outlook| outlook.dataset.shape()))?;
+        self.adopt_drops_of(
+            output.table_status().as_ref().and_then(|table_status| table_status.dataset.shape()),
+        )?;
         self.bind_erasures()?;
         self.find_erased_rows()?;
         if !state.erasures.all()?.is_empty() {
@@ -177,9 +179,9 @@ impl NamedStream {
             refreshed => refreshed?,
         }
         let unjoined = || Error::Invalid(format!("the log of {} does not continue its table", state.name));
-        let outlook = output.outlook().ok_or_else(unjoined)?;
-        let in_log = outlook.first_unsealed.ok_or_else(unjoined)?;
-        let sealed = outlook.dataset.last_sealed();
+        let table_status = output.table_status().ok_or_else(unjoined)?;
+        let in_log = table_status.first_unsealed.ok_or_else(unjoined)?;
+        let sealed = table_status.dataset.last_sealed();
         let is_shifted = sealed > 0 && in_log.get() != sealed + 1;
         Ok(is_shifted || self.first_unused_id(self.load_base()?.as_deref()) > self.reader()?.next_id())
     }
@@ -188,7 +190,7 @@ impl NamedStream {
     fn bind_erasures(&self) -> Result<(), Error> {
         let log = self.reader()?;
         let check = self.log().damage_check(&log);
-        let sealed = self.output.outlook().ok_or(Error::Interrupted)?.dataset.last_sealed();
+        let sealed = self.output.table_status().ok_or(Error::Interrupted)?.dataset.last_sealed();
         self.state.erasures.update(|requests| {
             for request in requests.iter_mut().filter(|request| request.is_in_table()) {
                 request.records = request.records_in(check)?.union(&request.records.within(0..sealed + 1));

@@ -9,7 +9,7 @@ use chunk_store::{ManifestChain, Origin, Store, is_given_up};
 use rtrans::{Reader, TransId};
 use sealer::Error::{Damaged, Halted};
 use sealer::{
-    Continuation, Halt, Loss, Mender, RepairMarker, abandon_pin, accept_loss, continue_store,
+    Continuation, Halt, Loss, RepairMarker, TableRepair, abandon_pin, accept_loss, continue_store,
     skip_lost_numbers,
 };
 
@@ -69,12 +69,15 @@ impl NamedStream {
 
         let mut rows_in_log = vec![0; loss.chunks.len()];
         if !loss.chunks.is_empty()
-            && let Some(mender) = Mender::open(&plan, &log, &store)?
+            && let Some(table_repair) = TableRepair::open(&plan, &log, &store)?
         {
             let erased = self.erased_in(&log)?;
-            let mender = mender.without(&erased, self.unlisted_upto()?);
-            rows_in_log =
-                loss.chunks.iter().map(|(chunk, _)| mender.rows_for(chunk)).collect::<Result<_, _>>()?;
+            let table_repair = table_repair.without(&erased, self.unlisted_upto()?);
+            rows_in_log = loss
+                .chunks
+                .iter()
+                .map(|(chunk, _)| table_repair.rows_for(chunk))
+                .collect::<Result<_, _>>()?;
         }
         let damaged = corrupt_ranges(&log, log.first_id())?;
         let journal_objects = journal.and_then(|files| files.lost_objects().remove(&self.state.table));
@@ -125,7 +128,7 @@ impl NamedStream {
             Err(sealer::Error::Log(rtrans::Error::Corrupt(_))) => None,
             Err(error) => return Err(error.into()),
             Ok(()) => {
-                let unsealed = output.outlook().and_then(|outlook| outlook.first_unsealed);
+                let unsealed = output.table_status().and_then(|table_status| table_status.first_unsealed);
                 unsealed
                     .filter(|first| Some(*first) <= sealed)
                     .map(|first| format!("those from record {first} on are missing"))
@@ -218,9 +221,11 @@ impl NamedStream {
         let clock = &state.node.clock;
         let erased = self.erased_in(&log)?;
         let unlisted_upto = self.unlisted_upto()?;
-        let open_mender = || -> Result<_, Error> {
-            let mender = Mender::open(&plan, &log, &store)?;
-            Ok(mender.map(|mender| mender.without(&erased, unlisted_upto).with_scratch(output.scratch())))
+        let open_repair = || -> Result<_, Error> {
+            let table_repair = TableRepair::open(&plan, &log, &store)?;
+            Ok(table_repair.map(|table_repair| {
+                table_repair.without(&erased, unlisted_upto).with_scratch(output.scratch())
+            }))
         };
 
         match abandon_pin(&store, clock) {
@@ -229,11 +234,11 @@ impl NamedStream {
         }
 
         let mut recovered_rows = vec![0; loss.chunks.len()];
-        if let Some(mut mender) = open_mender()? {
+        if let Some(mut table_repair) = open_repair()? {
             // Abandoning an unfinished rewrite for a pin (a type override) may have changed which chunks are live, so
             // the lost chunks are listed again.
             for (chunk, _) in Loss::of(&store)?.chunks {
-                let rows = mender.mend(&chunk)?;
+                let rows = table_repair.rebuild(&chunk)?;
                 if let Some(index) = loss.chunks.iter().position(|(lost, _)| *lost == chunk)
                     && let Some(count) = recovered_rows.get_mut(index)
                 {
@@ -256,8 +261,8 @@ impl NamedStream {
         // Seals the records that no chunk covers from the log again: those of lost manifests, and those of chunks that
         // could not be rebuilt without these manifests.
         if loss.broken_chain.is_some() {
-            if let Some(mut mender) = open_mender()? {
-                mender.fill_gaps()?;
+            if let Some(mut table_repair) = open_repair()? {
+                table_repair.fill_gaps()?;
             }
             RepairMarker::of(&store).clear()?;
         }

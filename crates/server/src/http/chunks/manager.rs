@@ -24,7 +24,7 @@ use cli::process::exit::{CommandError, CommandResult};
 use cli::process::input::as_utf8;
 use cli::process::stop_signal::Cancellation;
 use cli::terminal::notes::Notes;
-use data_manager::Hold;
+use data_manager::DataManagerImpl;
 use data_manager::assignment::{Assignment, Priority};
 use data_manager::descriptor::{INPUT_BYTES_MAX, parse_descriptors};
 use data_manager::options::Limits;
@@ -242,17 +242,19 @@ pub(crate) fn fleet(call: &RequestContext, _: NoParams) -> Result<Json<FleetRepo
 }
 
 pub(crate) fn datasets(call: &RequestContext, _: NoParams) -> Result<Json<Datasets>, Problem> {
-    let hold = &call.reloadable.worker.hold;
-    Ok(Json(Datasets { datasets: hold.datasets().iter().map(|id| DatasetCoverage::new(hold, id)).collect() }))
+    let manager = &call.reloadable.worker.manager;
+    Ok(Json(Datasets {
+        datasets: manager.datasets().iter().map(|id| DatasetCoverage::new(manager, id)).collect(),
+    }))
 }
 
 pub(crate) fn coverage(
     call: &RequestContext,
     CoverageParams { dataset, blocks, parts }: CoverageParams,
 ) -> Result<Json<Coverage>, Problem> {
-    let hold = &call.reloadable.worker.hold;
-    let readable = hold.coverage(dataset.0.id);
-    let mut unready = hold.statuses_unready();
+    let manager = &call.reloadable.worker.manager;
+    let readable = manager.coverage(dataset.0.id);
+    let mut unready = manager.statuses_unready();
     unready.retain(|status| status.dataset_id == dataset.0.id);
     let missing = coverage::missing(&unready);
     let extent = coverage::extent(&readable, &missing);
@@ -266,11 +268,11 @@ pub(crate) fn chunks(
     call: &RequestContext,
     ListChunksParams { dataset, state, after, limit }: ListChunksParams,
 ) -> Result<Json<Chunks>, Problem> {
-    let hold = &call.reloadable.worker.hold;
+    let manager = &call.reloadable.worker.manager;
     let rows = limit.map_or(DEFAULT_PAGE_SIZE, |rows| rows.0) as usize;
     let states: Vec<_> = state.into_iter().map(|state| state.0).collect();
-    let mut statuses = hold.statuses();
-    statuses.extend(hold.partial_chunks());
+    let mut statuses = manager.statuses();
+    statuses.extend(manager.partial_chunks());
     statuses.retain(|status| {
         dataset.as_ref().is_none_or(|dataset| status.dataset_id == dataset.0.id)
             && (states.is_empty() || is_in_states(status, &states))
@@ -289,7 +291,7 @@ pub(crate) fn chunk(
     call: &RequestContext,
     ChunkParams { id }: ChunkParams,
 ) -> Result<Json<ChunkReport>, Problem> {
-    Ok(Json(ChunkReport::new(&find_by_prefix(&call.reloadable.worker.hold, &id.0)?)))
+    Ok(Json(ChunkReport::new(&find_by_prefix(&call.reloadable.worker.manager, &id.0)?)))
 }
 
 /// Finds the chunk that contains a block. Tries the in-memory index first, and uses a blocking thread for disk access
@@ -303,9 +305,9 @@ pub(crate) fn find(
     FindParams { dataset, block }: FindParams,
 ) -> impl Future<Output = Result<Json<FoundChunk>, Problem>> {
     async move {
-        match now.worker.hold.find_chunk(dataset.0.id, block.0) {
+        match now.worker.manager.find_chunk(dataset.0.id, block.0) {
             Some(chunk) => Ok(Json(FoundChunk::new(&chunk))),
-            None => blocking(move || Ok(Json(find_chunk(&now.worker.hold, &dataset.0, block.0)?))).await,
+            None => blocking(move || Ok(Json(find_chunk(&now.worker.manager, &dataset.0, block.0)?))).await,
         }
     }
 }
@@ -319,19 +321,19 @@ pub(crate) fn why(
 }
 
 pub(crate) fn files(call: &RequestContext, params: FilesParams) -> Result<Json<Files>, Problem> {
-    let selection = find_files(&call.reloadable.worker.hold, &params)?;
+    let selection = find_files(&call.reloadable.worker.manager, &params)?;
     Ok(Json(Files { gaps: selection.gaps.iter().map(BlocksReport::from).collect(), files: selection.files }))
 }
 
 /// Returns the files of the requested blocks, and pins their chunks against removal. Checks the chunks on disk first,
 /// as `loghold files` does.
 fn find_files(
-    hold: &Hold,
+    manager: &DataManagerImpl,
     FilesParams { dataset, blocks, table }: &FilesParams,
 ) -> Result<FileSelection, Problem> {
     let blocks = blocks.as_ref().map(|blocks| &blocks.0);
-    verify_chunks(hold, chunks_of(hold, dataset.0.id, blocks)).map_err(CommandError::from)?;
-    let selection = FileSelection::find(hold, FileQuery { dataset: &dataset.0, blocks, tables: table })?;
+    verify_chunks(manager, chunks_of(manager, dataset.0.id, blocks)).map_err(CommandError::from)?;
+    let selection = FileSelection::find(manager, FileQuery { dataset: &dataset.0, blocks, tables: table })?;
     let count = selection.files.len();
     if count > FILES_MAX {
         return Err(Problem::invalid(format!(
@@ -349,14 +351,14 @@ pub(crate) fn create_lease(
     call: &RequestContext,
     CreateLeaseParams { dataset, blocks, table, name, owner, lifetime }: CreateLeaseParams,
 ) -> Result<Created<Leased>, Problem> {
-    let hold = &call.reloadable.worker.hold;
+    let manager = &call.reloadable.worker.manager;
     let params = FilesParams { dataset, blocks, table };
-    let mut selection = find_files(hold, &params)?;
+    let mut selection = find_files(manager, &params)?;
     selection.ensure_no_gaps(&params.dataset.0)?;
     let name = name.unwrap_or_else(|| generate_lease_name("http"));
     let owner = sanitize_owner(&owner.unwrap_or_default());
-    selection.lease(hold, &name, &owner, lifetime.map_or(DEFAULT_LEASE_DURATION, |time| time.0))?;
-    Ok(Created(Leased { lease: LeaseReport::new(&find_lease(hold, &name)?), files: selection.files }))
+    selection.lease(manager, &name, &owner, lifetime.map_or(DEFAULT_LEASE_DURATION, |time| time.0))?;
+    Ok(Created(Leased { lease: LeaseReport::new(&find_lease(manager, &name)?), files: selection.files }))
 }
 
 pub(crate) fn renew_lease(
@@ -382,7 +384,7 @@ fn run_lease_command(call: &RequestContext, command: &LeaseCommand) -> Result<Js
 }
 
 pub(crate) fn assignment(call: &RequestContext, _: NoParams) -> Result<Json<Assigned>, Problem> {
-    Ok(Json(Assigned::of(&call.reloadable.worker.hold)))
+    Ok(Json(Assigned::of(&call.reloadable.worker.manager)))
 }
 
 /// Applies an assignment: makes the chunks described in the request body the exact set that the hold should keep.
@@ -397,37 +399,38 @@ pub(crate) async fn assign(
     }
 
     blocking(move || {
-        let Worker { hold, pending_downloads: wishes, .. } = &*now.worker;
+        let Worker { manager, pending_downloads: wishes, .. } = &*now.worker;
         let _reservation = reservation;
         let descriptors = parse_descriptors(&as_utf8(body.into())).map_err(Problem::invalid)?;
         if !now.config.settings.allows_files() {
             ensure_no_local_files(&descriptors)?;
         }
         for descriptor in &descriptors {
-            hold.note_dataset(descriptor.dataset.text());
+            manager.note_dataset(descriptor.dataset.text());
         }
 
         let chunks = descriptors
             .iter()
             .map(|descriptor| (descriptor.chunk(), Priority(descriptor.priority)))
             .collect();
-        hold.apply(Assignment { id: name.unwrap_or_default(), chunks, ..Assignment::default() })
+        manager
+            .apply(Assignment { id: name.unwrap_or_default(), chunks, ..Assignment::default() })
             .map_err(CommandError::from)?;
 
         // Persist the descriptors of chunks that are still to be downloaded, so that the downloads resume after a
         // restart. Prune those of chunks that are no longer wanted.
         let io_error = |error| CommandError::io("saving the requested chunks", &error);
         wishes.add(&descriptors).map_err(io_error)?;
-        wishes.prune(hold).map_err(io_error)?;
-        Ok(Json(Assigned::of(hold)))
+        wishes.prune(manager).map_err(io_error)?;
+        Ok(Json(Assigned::of(manager)))
     })
     .await
 }
 
 impl Assigned {
-    fn of(hold: &Hold) -> Assigned {
-        let missing = hold.statuses_unready().iter().filter(|status| status.is_wanted).count();
-        Assigned { applied: hold.applied(), missing_chunks: missing }
+    fn of(manager: &DataManagerImpl) -> Assigned {
+        let missing = manager.statuses_unready().iter().filter(|status| status.is_wanted).count();
+        Assigned { applied: manager.applied(), missing_chunks: missing }
     }
 }
 
@@ -441,7 +444,7 @@ pub(crate) fn verify(
 
 pub(crate) fn limits(call: &RequestContext, _: NoParams) -> Result<Json<LimitsReport>, Problem> {
     let Limits { bytes_per_second_max, connections_max, free_bytes_min, .. } =
-        call.reloadable.worker.hold.limits();
+        call.reloadable.worker.manager.limits();
     Ok(Json(LimitsReport { bytes_per_second_max, connections_max, free_bytes_min }))
 }
 
@@ -449,9 +452,9 @@ pub(crate) fn set_limits(
     call: &RequestContext,
     SetLimitsParams { limit_rate, connections, keep_free }: SetLimitsParams,
 ) -> Result<Json<LimitsReport>, Problem> {
-    let hold = &call.reloadable.worker.hold;
+    let manager = &call.reloadable.worker.manager;
     let connections = connections.map(|count| count.0);
-    let before = hold.limits();
+    let before = manager.limits();
     let changed = Limits {
         bytes_per_second_max: limit_rate.map_or(before.bytes_per_second_max, |rate| rate.0),
         connections_max: connections.unwrap_or(before.connections_max),
@@ -459,6 +462,6 @@ pub(crate) fn set_limits(
         free_bytes_min: keep_free.map_or(before.free_bytes_min, |bytes| bytes.0),
         ..before
     };
-    hold.set_limits(changed).map_err(CommandError::from)?;
+    manager.set_limits(changed).map_err(CommandError::from)?;
     limits(call, NoParams {})
 }

@@ -1,6 +1,6 @@
 //! Tells a user whether a plan suits the records, before the first chunk fixes the column types for good.
 //!
-//! `Trial` is the result of a dry run. It reports *misfits*, the records that are rejected because they do not fit the
+//! `Validation` is the result of a dry run. It reports *misfits*, the records that are rejected because they do not fit the
 //! plan, and *early* columns, whose timestamps are all in 1970. A real seal reports its `Misfits` too.
 
 use std::collections::BTreeMap;
@@ -14,11 +14,11 @@ use rtrans::TransId;
 
 use crate::rows::cursor::Document;
 use crate::rows::tables::TableBatch;
-use crate::rows::unmapped_values::Untaken;
+use crate::rows::unmapped_values::UnmappedValues;
 
 /// The result of a dry run: what sealing would do to the records of a chunk.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Trial {
+pub struct Validation {
     /// The number of records.
     pub records: u64,
     /// The records that would be rejected.
@@ -26,13 +26,13 @@ pub struct Trial {
     /// The columns whose timestamps would all be in 1970, which suggests that the plan has the wrong unit.
     pub early: Vec<String>,
     /// The values that no column would store.
-    pub untaken: Untaken,
+    pub unmapped: UnmappedValues,
 }
 
 /// The year 1970 in microseconds.
 const MICROS_IN_1970: std::ops::Range<i64> = 0..365 * 24 * 3_600_000_000;
 
-impl Trial {
+impl Validation {
     /// Returns a reason not to seal these records as a dataset's first chunk, which fixes the column types for good.
     pub fn doubt(&self) -> Option<String> {
         let rejected_majority = self.misfits.as_ref().filter(|misfits| misfits.records * 2 > self.records);

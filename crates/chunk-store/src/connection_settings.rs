@@ -1,4 +1,4 @@
-//! `Reach`: the connection options of a store in a bucket.
+//! `ConnectionSettings`: the connection options of a store in a bucket.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 /// The connection options of a store. All others come from the environment.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
-pub struct Reach {
+pub struct ConnectionSettings {
     /// Replaces the endpoint of the environment, for example to use another node of a cluster. A directory
     /// has none.
     pub endpoint: Option<String>,
