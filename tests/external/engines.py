@@ -40,7 +40,7 @@ for line in sys.stdin:
             sys.exit(repr(error.object[:500]))
 """
 
-CHDB = pathlib.Path(sys.prefix).with_name("engines") / "chdb==4.5.1"
+CHDB = pathlib.Path(sys.prefix).with_name("engines") / "chdb==4.6.0"
 # pandas has a folder of its own. PyArrow and DuckDB would otherwise import it in each of their processes.
 PANDAS = pathlib.Path(sys.prefix, "pandas")
 

@@ -7,6 +7,10 @@ use std::process::Command;
 use crate::python_packages::Installer;
 use crate::{files, tools};
 
+/// The applications that need Debian's Python. Their requirements say why.
+const ON_DEBIAN_PYTHON: [&str; 2] = ["older-engines", "superset"];
+pub(crate) const DEBIAN_PYTHON: &str = "/usr/bin/python3";
+
 /// An application's virtual environment, which may not exist yet.
 #[derive(Debug)]
 pub(crate) struct Application {
@@ -15,6 +19,7 @@ pub(crate) struct Application {
     venv: PathBuf,
     /// A copy of the requirements, in the environment.
     stamp: PathBuf,
+    needs_debian_python: bool,
 }
 
 impl Application {
@@ -22,7 +27,18 @@ impl Application {
     pub(crate) fn new(root: &Path, tools: &Path, name: &str) -> Application {
         let file = format!("{name}-requirements.txt");
         let venv = tools.join(name);
-        Application { requirements: root.join("xtask").join(&file), stamp: venv.join(file), venv }
+        let needs_debian_python = ON_DEBIAN_PYTHON.contains(&name);
+        Application {
+            needs_debian_python,
+            requirements: root.join("xtask").join(&file),
+            stamp: venv.join(file),
+            venv,
+        }
+    }
+
+    /// The interpreter of the environment.
+    pub(crate) fn python(&self) -> PathBuf {
+        self.venv.join("bin/python")
     }
 
     /// Whether the environment was created from the current requirements.
@@ -39,8 +55,9 @@ impl Application {
         files::remove(&self.venv)?;
         let mut command;
         if python.exists() {
-            tools::run(Command::new(python).args(["-m", "venv", "--without-pip"]).arg(&self.venv))?;
-            command = Installer::of(python)?.install_for(&self.venv.join("bin/python"));
+            let base = if self.needs_debian_python { Path::new(DEBIAN_PYTHON) } else { python };
+            tools::run(Command::new(base).args(["-m", "venv", "--without-pip"]).arg(&self.venv))?;
+            command = Installer::of(python)?.install_for(&self.python());
         } else {
             tools::run(Command::new("python3").args(["-m", "venv"]).arg(&self.venv))?;
             command = Command::new(self.venv.join("bin/pip"));
@@ -54,6 +71,7 @@ impl Application {
     pub(crate) fn advice(&self) -> String {
         let venv = self.venv.display();
         let list = self.requirements.display();
-        format!("python3 -m venv {venv} && {venv}/bin/pip install -r {list} && cp {list} {venv}")
+        let python = if self.needs_debian_python { DEBIAN_PYTHON } else { "python3" };
+        format!("{python} -m venv {venv} && {venv}/bin/pip install -r {list} && cp {list} {venv}")
     }
 }

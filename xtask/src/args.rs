@@ -12,6 +12,8 @@ usage: cargo xtask COMMAND
         --skip-cargo-test  skip `cargo test`, for example if it has just passed
         --skip-external    skip the external tests if a program that they need is missing
         --no-install       install nothing; list what is missing
+  install
+        install what `test` needs, which `test` otherwise does itself
   package [--debug]
         build an archive, a Debian package and Python wheels into target/packages; --debug does not optimize
   tidy  check the rules of STYLE.md that can be automated
@@ -30,6 +32,8 @@ pub(crate) enum Command {
     Help,
     /// Run all checks and tests.
     Test(TestOptions),
+    /// Install what the tests need.
+    Install,
     /// Build the packages that people install.
     Package { is_debug: bool },
     /// Check the project's own rules.
@@ -66,7 +70,10 @@ pub(crate) fn parse(arguments: &[String]) -> Result<Command, String> {
         }
         "test" => parse_test(rest).map(Command::Test),
         "package" if rest == ["--debug"] => Ok(Command::Package { is_debug: true }),
-        "tidy" | "package" if !rest.is_empty() => Err(format!("{name} does not take `{}`", rest.join(" "))),
+        "install" | "tidy" | "package" if !rest.is_empty() => {
+            Err(format!("{name} does not take `{}`", rest.join(" ")))
+        }
+        "install" => Ok(Command::Install),
         "tidy" => Ok(Command::Tidy),
         "package" => Ok(Command::Package { is_debug: false }),
         "prove" => parse_prove(rest),

@@ -13,6 +13,9 @@ const LIST: &str = "xtask/engines.txt";
 /// The line of the list after which the older releases stand.
 const OLDER: &str = "[older]";
 
+/// Only `prove` runs Spark, so its newest release is installed with the older ones.
+const SPARK: &str = "pyspark==";
+
 /// How many releases are installed at a time. Installing mostly waits for the network, and two large ones can
 /// unpack at once.
 const LANES: usize = 4;
@@ -43,7 +46,9 @@ impl Engines {
     pub(crate) fn new(root: &Path, tools: &Path, age: Age) -> Engines {
         let text = files::text(&root.join(LIST)).unwrap_or_default();
         let (newest, older) = text.split_once(OLDER).unwrap_or((&text, ""));
-        let own = lines(if age == Age::Newest { newest } else { older });
+        let (spark, others): (Vec<_>, _) =
+            lines(newest).into_iter().partition(|line| line.starts_with(SPARK));
+        let own = if age == Age::Newest { others } else { [spark, lines(older)].concat() };
         Engines { lines: own, listed: [lines(newest), lines(older)].concat(), folder: tools.join("engines") }
     }
 
@@ -51,8 +56,8 @@ impl Engines {
         !self.lines.is_empty() && self.lines.iter().all(|line| self.folder.join(release(line)).exists())
     }
 
-    /// Installs the missing releases, and removes those that are no longer on the list.
-    pub(crate) fn install(&self, installer: &Installer) -> Result<(), String> {
+    /// Installs the missing releases for an interpreter, and removes those that are no longer on the list.
+    pub(crate) fn install(&self, installer: &Installer, python: &Path) -> Result<(), String> {
         for old in files::names(&self.folder) {
             if self.listed.iter().all(|line| release(line) != old) {
                 files::remove(&self.folder.join(old))?;
@@ -63,7 +68,7 @@ impl Engines {
         std::thread::scope(|scope| {
             let lanes = (0..LANES).map(|lane| {
                 let mut lines = missing.iter().skip(lane).step_by(LANES);
-                scope.spawn(move || lines.try_for_each(|line| self.install_release(line, installer)))
+                scope.spawn(move || lines.try_for_each(|line| self.install_release(line, installer, python)))
             });
             let lanes: Vec<_> = lanes.collect();
             lanes.into_iter().try_for_each(|lane| {
@@ -79,15 +84,15 @@ impl Engines {
     }
 
     /// The folder gets its final name last, so that an interrupted installation starts again from nothing.
-    fn install_release(&self, line: &str, installer: &Installer) -> Result<(), String> {
+    fn install_release(&self, line: &str, installer: &Installer, python: &Path) -> Result<(), String> {
         let made = self.folder.join(format!("{}.part", release(line)));
         files::make_directory(&made)?;
-        if line.starts_with("pyspark==") {
+        if line.starts_with(SPARK) {
             let archive = made.join("spark.tar.gz");
             installer.fetch_source(release(line), &archive)?;
             unpack_spark(&archive, &made)?;
         } else {
-            let mut command = installer.install();
+            let mut command = installer.install_for(python);
             tools::run(command.args(["--no-deps", "--target"]).arg(&made).args(line.split_whitespace()))?;
         }
         files::rename(&made, &self.folder.join(release(line)))
@@ -131,11 +136,10 @@ mod tests {
 
     #[test]
     fn each_engine_is_there_in_an_old_and_a_new_release() {
-        for age in [Age::Newest, Age::Older] {
-            let lines = Engines::new(&files::root(), Path::new("tools"), age).lines;
-            let mut engines: Vec<&str> = lines.iter().filter_map(|line| line.split("==").next()).collect();
-            engines.sort_unstable();
-            assert_eq!(engines, ["chdb", "datafusion", "duckdb", "polars", "pyarrow", "pyspark"], "{age:?}");
-        }
+        let listed = Engines::new(&files::root(), Path::new("tools"), Age::Newest).listed;
+        let mut engines: Vec<&str> = listed.iter().filter_map(|line| line.split("==").next()).collect();
+        engines.sort_unstable();
+        let expected = ["chdb", "datafusion", "duckdb", "polars", "pyarrow", "pyspark"].map(|name| [name; 2]);
+        assert_eq!(engines, expected.concat());
     }
 }

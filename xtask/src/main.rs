@@ -49,6 +49,7 @@ fn main() -> ExitCode {
             Ok(())
         }
         Command::Test(options) => test::run(&options, &root),
+        Command::Install => test::install(&root),
         Command::Package { is_debug } => package::run(&root, is_debug),
         Command::Tidy => tidy::run(&root),
         Command::Prove(parts) => prove::run(&parts, &root),

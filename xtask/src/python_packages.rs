@@ -6,7 +6,7 @@ use std::process::Command;
 use crate::{files, tools};
 
 /// The uv that pip installs into the virtual environment.
-const UV: &str = "uv==0.13.15";
+const UV: &str = "uv==0.14.1";
 
 /// Prints the index that pip uses, which may be a mirror. uv does not read pip's settings.
 const INDEX_OF_PIP: &str =
@@ -30,17 +30,13 @@ impl Installer {
         Ok(Installer { python: python.to_owned(), index })
     }
 
-    /// Returns the command that installs the packages that are added to it.
-    pub(crate) fn install(&self) -> Command {
-        self.install_for(&self.python)
-    }
-
-    /// Returns the same command for the interpreter of another virtual environment.
+    /// Returns the command that installs the packages that are added to it, for the interpreter of any virtual
+    /// environment.
     pub(crate) fn install_for(&self, python: &Path) -> Command {
         let mut command = Command::new(self.python.with_file_name("uv"));
         // A cache would keep a second copy of each package. A network may have a certificate authority that only the
         // system trusts.
-        command.args(["pip", "install", "--quiet", "--no-cache", "--native-tls", "--python"]).arg(python);
+        command.args(["pip", "install", "--quiet", "--no-cache", "--system-certs", "--python"]).arg(python);
         command.env("UV_DEFAULT_INDEX", &self.index);
         command
     }

@@ -58,6 +58,15 @@ pub(crate) fn run(options: &TestOptions, root: &Path) -> Result<(), String> {
     Ok(())
 }
 
+/// Installs what the suite needs. That mostly waits for the network, so `.ci/run` does it during the build.
+pub(crate) fn install(root: &Path) -> Result<(), String> {
+    let toolbox = Toolbox::new(root, &tools::target_directory(&tools::metadata(root)?)?);
+    Steps::start().make("installation", || {
+        toolbox.provide_prebuilt(true);
+        toolbox.provide(Gate::External, true)
+    })
+}
+
 /// Runs the external tests that wait beside those that work. After the former, rustdoc uses the time that the
 /// latter leave.
 fn external(

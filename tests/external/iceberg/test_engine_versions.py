@@ -35,6 +35,9 @@ RELEASES = [
 ]
 # `cargo xtask` installs them here, next to the packages of this process.
 FOLDER = pathlib.Path(sys.prefix).with_name("engines")
+# The older releases need the Python and the Java of their time.
+OLDER_PYTHON = FOLDER.with_name("older-engines") / "bin/python"
+OLDER_JAVA = "/usr/lib/jvm/default-java"
 # These releases do not report how much of a file they read.
 SILENT = ["duckdb==1.1.3", "polars==1.17.1"]
 # Java is slow to start on a busy machine.
@@ -218,8 +221,10 @@ def read(request: pytest.FixtureRequest, files: dict[str, str]) -> dict[str, Any
         "JAVA_TOOL_OPTIONS": "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC",
         "SPARK_LOCAL_IP": "127.0.0.1",
     }
+    if release in OLDER:
+        variables["JAVA_HOME"] = OLDER_JAVA
     done = subprocess.run(
-        [sys.executable, HERE / "engine_reader.py", name],
+        [OLDER_PYTHON if release in OLDER else sys.executable, HERE / "engine_reader.py", name],
         input=json.dumps(asked, default=lambda moment: {"time": moment.isoformat()}),
         capture_output=True,
         text=True,

@@ -13,17 +13,10 @@ use crate::{files, tools};
 mod table;
 
 pub(crate) use table::Gate;
-use table::{Install, Prerequisite, Probe, TABLE};
+use table::{Install, PYTHON, Prerequisite, Probe, TABLE};
 
 /// The Python packages with their versions. The path starts at the root.
 const PYTHON_REQUIREMENTS: &str = "xtask/python-requirements.txt";
-
-/// The tests prefer this Python to the one on `PATH`. Distributions optimise theirs by profiles, and one that pyenv has
-/// built can take twice as long.
-const PYTHON_OF_SYSTEM: &str = "/usr/bin/python3";
-
-/// Succeeds in a Python that can make virtual environments, and is of the release that the packages are pinned for.
-const IS_FIT: &str = "import ensurepip, sys, venv; assert sys.version_info[:2] == (3, 11)";
 
 /// Packages that only some tests may import, and their folders in the virtual environment.
 const BESIDE: [(&str, &[&str]); 2] = [
@@ -31,16 +24,17 @@ const BESIDE: [(&str, &[&str]); 2] = [
     (
         "httpfs",
         &[
-            "duckdb==1.5.5",
-            "duckdb-extension-httpfs==1.5.5",
-            "duckdb-extension-avro==1.5.5",
-            "duckdb-extension-iceberg==1.5.5",
+            "duckdb==2.0.0",
+            "duckdb-extension-httpfs==2.0.0",
+            "duckdb-extension-avro==2.0.0",
+            "duckdb-extension-iceberg==2.0.0",
         ],
     ),
     // `PyArrow` and `DuckDB` import pandas if they find it, which would slow down each of their processes.
     ("pandas", &["pandas==3.1.2"]),
 ];
 
+const JAVA: &str = "openjdk=25";
 const TOOLCHAIN: [&str; 2] = [concat!("rust=", env!("CARGO_PKG_RUST_VERSION")), "rust-src"];
 
 /// The certificates that the system trusts, and the variable that passes them to Node.js.
@@ -75,6 +69,11 @@ impl Toolbox {
         self.tools.join("conda")
     }
 
+    /// The folder of Java, if the system's is too old. Trino brings an older one into the folder of the conda packages.
+    fn java(&self) -> PathBuf {
+        self.tools.join("java")
+    }
+
     /// The folder of the toolchain of [`Gate::Toolchain`].
     pub(crate) fn toolchain(&self) -> PathBuf {
         self.tools.join("toolchain")
@@ -105,6 +104,7 @@ impl Toolbox {
         for part in [
             self.venv().join("bin"),
             self.tools.join("bin"),
+            self.java().join("bin"),
             self.conda().join("bin"),
             web,
             self.unpacked().join("usr/sbin"),
@@ -188,7 +188,14 @@ impl Toolbox {
             Install::Debian(packages) => Apt::new(&self.tools)?.install(packages),
             Install::Unpacked(packages) => Apt::new(&self.tools)?.unpack(packages, &self.unpacked()),
             Install::PyPi => self.install_python_packages(),
-            Install::Engines(age) => self.engines(age).install(&Installer::of(&self.python())?),
+            Install::Engines(age) => {
+                let python = if age == Age::Older {
+                    self.application("older-engines").python()
+                } else {
+                    self.python()
+                };
+                self.engines(age).install(&Installer::of(&self.python())?, &python)
+            }
             Install::Application(name) => self.application(name).install(&self.python()),
             Install::Npm(packages) => {
                 let mut command = Command::new("npm");
@@ -202,6 +209,7 @@ impl Toolbox {
                 tools::run(command.args(packages))
             }
             Install::Conda(package) => tools::run(&mut micromamba(&self.conda(), &[package])),
+            Install::Java => tools::run(&mut micromamba(&self.java(), &[JAVA])),
             Install::Toolchain => tools::run(&mut micromamba(&self.toolchain(), &TOOLCHAIN)),
             Install::Cargo { name, version, options } => {
                 let build = self.tools.join("build");
@@ -218,14 +226,18 @@ impl Toolbox {
     fn install_python_packages(&self) -> Result<(), String> {
         let requirements = self.root.join(PYTHON_REQUIREMENTS);
         files::remove(&self.venv())?;
-        let is_fit = tools::succeeds(Command::new(PYTHON_OF_SYSTEM).args(["-c", IS_FIT]));
-        let python = if is_fit { PYTHON_OF_SYSTEM } else { "python3" };
-        tools::run(Command::new(python).args(["-m", "venv"]).arg(self.venv()))?;
+        tools::run(Command::new(PYTHON).env("PATH", self.path()).args(["-m", "venv"]).arg(self.venv()))?;
         let installer = Installer::of(&self.python())?;
-        tools::run(installer.install().arg("--requirement").arg(&requirements))?;
+        tools::run(installer.install_for(&self.python()).arg("--requirement").arg(&requirements))?;
         for (folder, packages) in BESIDE {
             let target = self.venv().join(folder);
-            tools::run(installer.install().args(["--no-deps", "--target"]).arg(target).args(packages))?;
+            tools::run(
+                installer
+                    .install_for(&self.python())
+                    .args(["--no-deps", "--target"])
+                    .arg(target)
+                    .args(packages),
+            )?;
         }
         let text = files::text(&requirements).ok_or_else(|| format!("cannot read {PYTHON_REQUIREMENTS}"))?;
         files::write(&self.stamp(), &text)
@@ -245,7 +257,7 @@ impl Toolbox {
             Install::PyPi => {
                 let venv = self.venv();
                 // The copy of the requirements is the stamp.
-                let make = format!("python3 -m venv {0} && {0}/bin/pip install -r", venv.display());
+                let make = format!("{PYTHON} -m venv {0} && {0}/bin/pip install -r", venv.display());
                 let beside = BESIDE.map(|(folder, packages)| {
                     format!(
                         "pip install --no-deps --target {}/{folder} {}",
@@ -265,6 +277,7 @@ impl Toolbox {
                 format!("npm install --prefix {} {}", self.web().display(), packages.join(" "))
             }
             Install::Conda(package) => tools::shown(&micromamba(&self.conda(), &[package])),
+            Install::Java => tools::shown(&micromamba(&self.java(), &[JAVA])),
             Install::Toolchain => tools::shown(&micromamba(&self.toolchain(), &TOOLCHAIN)),
             Install::Cargo { name, version, options } => {
                 let options = options.join(" ");
@@ -355,8 +368,7 @@ mod tests {
                 "kcat",
                 "psql",
                 "libxml2",
-                "java",
-                "Python 3 with venv",
+                "Debian's Python and Java",
                 "chromium",
                 "curl",
                 "qemu"
@@ -383,7 +395,7 @@ mod tests {
     #[test]
     fn python_comes_before_the_packages_that_need_it() {
         let position = |install: fn(&Install) -> bool| TABLE.iter().position(|row| install(&row.install));
-        let python = TABLE.iter().position(|row| row.what.starts_with("Python"));
-        assert!(python < position(|install| *install == Install::PyPi));
+        let python = TABLE.iter().position(|row| row.what == PYTHON);
+        assert!(python.is_some() && python < position(|install| *install == Install::PyPi));
     }
 }

@@ -1,6 +1,10 @@
 //! Lists the prerequisites, and which tests need each.
 
+use crate::applications::DEBIAN_PYTHON;
 use crate::engines::Age;
+
+/// The interpreter of the tests, of the release in `.python-version`.
+pub(super) const PYTHON: &str = "python3.14";
 
 /// A part of the tests that needs certain programs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,6 +73,8 @@ pub(super) enum Install {
     Npm(&'static [&'static str]),
     /// A package from conda-forge, in a folder of the project. This needs micromamba.
     Conda(&'static str),
+    /// Java from conda-forge, in a folder of its own.
+    Java,
     /// Rust with its source from conda-forge, in a folder that is not on `PATH`.
     Toolchain,
     /// A program from the Rust registry, in the target directory.
@@ -196,16 +202,16 @@ pub(super) const TABLE: &[Prerequisite] = &[
         install: Install::Debian(&["libxml2"]),
     },
     Prerequisite {
-        what: "java",
+        what: "Java 25 or later",
         gate: Gate::External,
-        probe: Probe::Succeeds(&["java", "-version"]),
-        install: Install::Debian(&["default-jre-headless"]),
+        probe: Probe::Succeeds(&["sh", "-c", "test $(java --version | grep -om1 '[0-9]*' | head -1) -ge 25"]),
+        install: Install::Java,
     },
     Prerequisite {
-        what: "Python 3 with venv",
+        what: PYTHON,
         gate: Gate::External,
-        probe: Probe::Succeeds(&["python3", "-c", "import ensurepip, venv"]),
-        install: Install::Debian(&["python3", "python3-venv"]),
+        probe: Probe::Succeeds(&[PYTHON, "-c", "import ensurepip, venv"]),
+        install: Install::Conda("python=3.14"),
     },
     Prerequisite {
         what: "duckdb, polars, pyarrow, moto, boto3, playwright and pytest",
@@ -218,6 +224,25 @@ pub(super) const TABLE: &[Prerequisite] = &[
         gate: Gate::External,
         probe: Probe::Engines(Age::Newest),
         install: Install::Engines(Age::Newest),
+    },
+    Prerequisite {
+        what: "Debian's Python and Java",
+        gate: Gate::OlderEngines,
+        probe: Probe::Succeeds(&[
+            "test",
+            "-x",
+            DEBIAN_PYTHON,
+            "-a",
+            "-x",
+            "/usr/lib/jvm/default-java/bin/java",
+        ]),
+        install: Install::Debian(&["python3", "default-jre-headless"]),
+    },
+    Prerequisite {
+        what: "the packages of older engines",
+        gate: Gate::OlderEngines,
+        probe: Probe::Application("older-engines"),
+        install: Install::Application("older-engines"),
     },
     Prerequisite {
         what: "older releases of engines",
