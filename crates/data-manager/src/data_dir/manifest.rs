@@ -23,8 +23,7 @@ use crate::on_disk::record::Record;
 use crate::on_disk::summed_json::{check_sum, encode_with_sum};
 use crate::text::quoted;
 
-/// The supported format versions. Version 1 requires a BLAKE3 digest of every file. It is written whenever possible,
-/// because older programs can read it.
+/// The supported format versions. Version 1 requires a BLAKE3 digest of every file.
 const FORMATS: RangeInclusive<u32> = 1..=2;
 /// Twice the length of a manifest with 64 files and the longest names and URLs.
 const BYTES_MAX: usize = 1 << 20;
@@ -113,9 +112,8 @@ impl Manifest {
 
     /// Returns the manifest as pretty-printed JSON. The encoding is deterministic.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let fits_first_format = self.files.iter().all(|file| file.sum.algorithm() == Algorithm::Blake3);
         let document = Document {
-            format: if fits_first_format { *FORMATS.start() } else { *FORMATS.end() },
+            format: *FORMATS.end(),
             id: hex_id(&self.id),
             dataset_id: hex_id(&self.dataset_id),
             first_block: self.block_range.start,

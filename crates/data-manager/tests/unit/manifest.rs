@@ -35,7 +35,7 @@ fn the_document_is_what_the_format_says() {
     let text = String::from_utf8(manifest().encode()).expect("text");
     let expected = format!(
         r#"{{
-  "format": 1,
+  "format": 2,
   "id": "0x{id}",
   "dataset_id": "0x{dataset_id}",
   "first_block": 0,
@@ -66,7 +66,6 @@ fn the_document_is_what_the_format_says() {
     assert_eq!(json["check"], format!("{sum:08x}"));
 }
 
-/// Older programs cannot read format 2. If every file has a BLAKE3 digest, the format stays the old one.
 #[test]
 fn a_file_whose_digest_nobody_named_has_an_xxh3_in_format_2() {
     let files = vec![file("a", 5), ManifestFile { sum: Checksum::Xxh3([0x33; 16]), ..file("b", 7) }];
@@ -93,9 +92,14 @@ fn a_manifest_comes_back_as_it_was() {
 }
 
 #[test]
+fn format_1_is_read() {
+    assert_eq!(Manifest::decode(&edited("\"format\": 2", "\"format\": 1")), Ok(manifest()));
+}
+
+#[test]
 fn fields_of_a_later_version_are_passed_over() {
     assert_eq!(
-        Manifest::decode(&edited("\"format\": 1,", "\"format\": 1,\n  \"rows\": [5],")),
+        Manifest::decode(&edited("\"format\": 2,", "\"format\": 2,\n  \"rows\": [5],")),
         Ok(manifest())
     );
 }
@@ -128,7 +132,7 @@ fn content_that_breaks_a_rule_is_refused_by_name_although_its_sum_fits() {
     let id = "01".repeat(32);
     let digest = "b3".repeat(32);
     let cases = [
-        ("\"format\": 1", "\"format\": 3", "format 3"),
+        ("\"format\": 2", "\"format\": 3", "format 3"),
         ("\"blake3\"", "\"blake4\"", "one of blake3 and xxh3"),
         ("\"blake3\": \"b3", "\"xxh3\": \"b3\", \"blake3\": \"b3", "one of blake3 and xxh3"),
         ("\"blake3\": \"b3", "\"xxh3\": \"b3", "32 hex digits"),

@@ -38,7 +38,6 @@ impl Shape {
         for pin in requested.iter().filter(|pin| is_wanted(pin.path.first()) && !self.has_pin(pin)) {
             excerpt.pin(pin);
         }
-        excerpt.update_rule();
         excerpt.reset_counts();
         let other_leaves = self.root.leaves().saturating_sub(excerpt.root.leaves());
         excerpt.dry_run = Some(DryRunState { other_leaves, ..DryRunState::default() });

@@ -88,7 +88,6 @@ impl Shape {
                 let inherited = chunk_shape.past_drop(dropped, last_record);
                 self.past_drops.retain(|past| past.pins != inherited.pins);
                 self.past_drops.push(inherited);
-                self.update_rule();
             }
         }
     }
@@ -113,7 +112,6 @@ impl Shape {
                 concerns_rows |= !is_dropped && !self.has_past_drop(&past.until(last_record));
                 self.upgrade_rule_at(last_record + 1);
                 self.past_drops.push(past.clone());
-                self.update_rule();
             }
         }
         concerns_rows
@@ -159,7 +157,6 @@ impl Shape {
         if !pin.is_auto() {
             self.pins.push(pin.clone());
         }
-        self.update_rule();
 
         let concerns_lines = pin.parses_lines() || replaced.as_ref().is_some_and(Pin::parses_lines);
         if concerns_lines {

@@ -6,7 +6,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use text_fields::{LineFormat, TimeFormat, TimeZone};
+use text_fields::{TimeFormat, TimeZone};
 
 use crate::inference::choice::{Choice, Parser};
 use crate::inference::decimal_mark::DecimalMark;
@@ -167,14 +167,6 @@ impl Pin {
     pub fn format_version(&self) -> Option<u32> {
         let Some(Parser::Line(format)) = self.parser() else { return None };
         format.clone().into_v2().is_v2().then(|| if format.is_v2() { 2 } else { 1 })
-    }
-
-    /// Returns whether storing this pin requires version 4 of the stored formats.
-    pub fn needs_version_4(&self) -> bool {
-        self.is_guess()
-            || self.time_zone().is_some()
-            || self.time_unit().is_some()
-            || matches!(self.parser(), Some(Parser::Line(format)) if format.is_v2() || *format == LineFormat::Cri)
     }
 
     /// Returns whether the pin at most chooses a [`Kind`]: it has no format, unit, zone or parser, and is no drop.

@@ -237,7 +237,6 @@ impl RowBuilder {
             return;
         }
         let shape = &mut self.shape;
-        let was_decoded = shape.has_decoded_records();
         if let Some(json) = envelope.decoded_key {
             shape.changes += u32::from(!std::mem::replace(&mut shape.has_decoded_keys, true));
             self.key_json.put_text(self.len, &String::from_utf8_lossy(json));
@@ -250,9 +249,6 @@ impl RowBuilder {
             } else {
                 shape.last_decoded = shape.last_decoded.max(id);
             }
-        }
-        if !was_decoded {
-            shape.update_rule();
         }
     }
 
@@ -358,9 +354,7 @@ impl RowBuilder {
 
     /// Keeps a parsed line in `_raw`, as if it were a whole record. `remainder` has the rest of its object.
     fn add_wrapped_line(&mut self, remainder: Remainder<'_>, line: &str) {
-        if !std::mem::replace(&mut self.shape.has_wrapped_lines, true) {
-            self.shape.update_rule();
-        }
+        self.shape.has_wrapped_lines = true;
         self.add_remainder(remainder, Some(line.as_bytes()));
     }
 

@@ -513,7 +513,7 @@ fn a_note_names_the_cause_of_each_refused_key_and_its_pin() {
 #[test]
 fn a_key_that_rule_1_has_refused_gets_no_column_later() {
     let records: Vec<_> = (0..130).map(|n| format!(r#"{{"r":{{"k{n}":1}}}}"#)).collect();
-    let first = String::from_utf8(Shape::new(&[]).encode()).unwrap().replace(r#""rule":2"#, r#""rule":1"#);
+    let first = String::from_utf8(Shape::new(&[]).encode()).unwrap().replace(r#""rule":5"#, r#""rule":1"#);
     let (mut shape, _) = fold(Shape::decode(first.as_bytes()).unwrap(), &records, &mut || false);
     shape.upgrade_rule_at(1);
     let (shape, _) = fold(shape, &records, &mut || false);

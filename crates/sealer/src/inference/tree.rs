@@ -16,18 +16,9 @@ use crate::inference::pins::Pin;
 use crate::inference::time::{Form, Unit};
 use crate::values::envelope::Stamp;
 
-/// The version of the inference rule for new records.
-const RULE: u32 = 2;
-
-/// Rule 2 with pins that parse or drop. Only tables with such pins use it, so that older versions of Loghold can
-/// still read all other tables.
-const RULE_WITH_PARSING: u32 = 3;
-
-/// Rule 3 with guesses, time zones, units, more line formats and decoded records. Only tables with these use it.
-const RULE_WITH_GUESSES: u32 = 4;
-
-/// Rule 4 with rows whose line was parsed from the key `_text` of an object. Only tables with such rows use it.
-const RULE_WITH_WRAPPED_LINES: u32 = 5;
+/// The version of the inference rule for new records. Rules 3 to 5 only add features to rule 2, so a table of any of
+/// them continues with this one.
+const RULE: u32 = 5;
 
 /// The maximum number of leaf columns. Those beyond `SHALLOW_LEAVES_MAX` are reserved for top-level keys, and those
 /// beyond `NESTED_LEAVES_MAX` for the first two levels, so that deeply nested keys cannot use up all columns.
@@ -217,7 +208,7 @@ impl Shape {
 
     /// Returns the schema of a table without records.
     pub(crate) fn new(pins: &[Pin]) -> Shape {
-        let mut shape = Shape {
+        Shape {
             rule: RULE,
             rule_2_from: 0,
             changes: 0,
@@ -238,9 +229,7 @@ impl Shape {
             framed: Count::default(),
             dry_run: None,
             root: Node::new(0, "", String::new(), Kind::Struct, 0),
-        };
-        shape.update_rule();
-        shape
+        }
     }
 
     /// Reads a stored schema. The rule is checked first, so that a schema from a newer version gets a clear error.
@@ -251,12 +240,13 @@ impl Shape {
         }
         let invalid_schema = |error: serde_json::Error| format!("not a valid table schema: {error}");
         match serde_json::from_slice(bytes).map_err(invalid_schema)? {
-            Version { rule: 1..=RULE_WITH_WRAPPED_LINES } => {
-                serde_json::from_slice(bytes).map_err(invalid_schema)
+            Version { rule: 1 } => serde_json::from_slice(bytes).map_err(invalid_schema),
+            Version { rule: 2..=RULE } => {
+                Ok(Shape { rule: RULE, ..serde_json::from_slice(bytes).map_err(invalid_schema)? })
             }
             Version { rule } => Err(format!(
                 "it uses schema inference rule {rule}, but this version of Loghold supports rules up to \
-                 {RULE_WITH_WRAPPED_LINES}"
+                 {RULE}"
             )),
         }
     }
@@ -267,7 +257,7 @@ impl Shape {
         bytes
     }
 
-    /// Upgrades a table of rule 1 to rule 2, starting at `record`, which must follow all its existing records.
+    /// Upgrades a table of rule 1 to the newest rule, starting at `record`, which must follow all its existing records.
     pub(crate) fn upgrade_rule_at(&mut self, record: u64) {
         fn close_if_full(node: &mut Node, leaves: usize) {
             node.is_closed = node.was_full_by_rule_1(leaves);
@@ -281,32 +271,9 @@ impl Shape {
         }
     }
 
-    /// Returns whether the table follows at least rule 2. The later rules only add features to it.
+    /// Returns false for a table that still follows rule 1.
     pub(crate) fn has_newest_rule(&self) -> bool {
         self.rule >= RULE
-    }
-
-    /// Sets the lowest rule that supports the table's features. A table of rule 1 keeps its rule.
-    pub(super) fn update_rule(&mut self) {
-        let is_plain = self.pins.iter().all(Pin::is_plain) && self.past_drops.is_empty();
-        let past_pins = self.past_drops.iter().flat_map(|past| &past.pins);
-        let needs_rule_4 =
-            self.pins.iter().chain(past_pins).any(Pin::needs_version_4) || self.has_decoded_records();
-        if self.has_newest_rule() {
-            self.rule = if self.has_wrapped_lines {
-                RULE_WITH_WRAPPED_LINES
-            } else if needs_rule_4 {
-                RULE_WITH_GUESSES
-            } else if is_plain {
-                RULE
-            } else {
-                RULE_WITH_PARSING
-            };
-        }
-    }
-
-    pub(super) fn has_decoded_records(&self) -> bool {
-        self.has_decoded_keys || self.has_encoded_values || self.last_decoded > 0
     }
 
     /// Returns the last record whose row has only the decoded form of its binary value, or 0. A record that is

@@ -36,17 +36,7 @@ use crate::metadata::name::{ensure_stream_name, folder_with_id, random_id, table
 use crate::metadata::recovered::RecoveredRun;
 use crate::metadata::start_offsets::StartOffsets;
 
-const VERSION: u32 = 2;
-
-/// The version of stored metadata that has a pin beyond a plain type. Earlier programs refuse it by this number. With
-/// version 2, they would take it for damaged, and replace it with an older copy.
-const VERSION_WITH_PARSING: u32 = 3;
-
-/// The version of stored metadata that has deletions, recovered records, schemas or start offsets.
-const VERSION_WITH_DELETIONS: u32 = 4;
-
-/// The version of stored metadata that has declared types, or one of the [later settings](settings::SINCE_VERSION_5).
-const VERSION_WITH_DECLARED: u32 = 5;
+const VERSION: u32 = 5;
 
 /// How many ids of earlier streams with the same name are kept. Beyond this limit, creation timestamps decide the
 /// order.
@@ -180,7 +170,7 @@ impl StreamMetadata {
             .map_err(|_| MetadataDecodeError::Damaged("it does not match its checksum".to_owned()))?;
         let damaged = |error: serde_json::Error| MetadataDecodeError::Damaged(error.to_string());
         let mut metadata: StreamMetadata = match serde_json::from_slice(&bytes).map_err(damaged)? {
-            Version { version: Some(VERSION..=VERSION_WITH_DECLARED) } => {
+            Version { version: Some(2..=VERSION) } => {
                 StreamMetadata { version: VERSION, ..serde_json::from_slice(&bytes).map_err(damaged)? }
             }
             Version { version: Some(newer) } => return Err(MetadataDecodeError::NewerVersion(newer)),
@@ -217,23 +207,7 @@ impl StreamMetadata {
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let has_later_pins = self.decided().any(Pin::needs_version_4);
-        let has_later_settings = settings::SINCE_VERSION_5.iter().any(|name| self.setting(name).is_some());
-        let has_later_keys = !self.deletions.is_empty()
-            || !self.recovered.is_empty()
-            || !self.schemas.is_empty()
-            || self.start_offsets.is_some();
-        let version = if !self.declared.is_empty() || has_later_settings {
-            VERSION_WITH_DECLARED
-        } else if has_later_keys || has_later_pins {
-            VERSION_WITH_DELETIONS
-        } else if self.has_only_plain_pins() {
-            VERSION
-        } else {
-            VERSION_WITH_PARSING
-        };
-        let stored = StreamMetadata { version, ..self.clone() };
-        checksum::add(&serde_json::to_vec(&stored).expect("metadata is always serializable"))
+        checksum::add(&serde_json::to_vec(self).expect("metadata is always serializable"))
     }
 
     /// Returns the folder of the stream's table. Until the metadata has been merged with the store's, this is a guess.
@@ -421,14 +395,12 @@ mod tests {
     }
 
     #[test]
-    fn only_a_pin_that_earlier_programs_cannot_read_raises_the_version() {
+    fn every_kind_of_pin_is_read_back() {
         let pins = ["text", "date(%d.%m.%Y)", "fields(json)", "auto"].map(|kind| Pin::new("a", kind));
-        for (pin, version) in pins.into_iter().chain([Pin::dropped("a")]).zip([2, 3, 3, 3, 3]) {
+        for pin in pins.into_iter().chain([Pin::dropped("a")]) {
             let mut metadata = stored("o");
             metadata.pin(pin.unwrap(), NOW);
-            let bytes = metadata.encode();
-            assert!(String::from_utf8_lossy(&bytes).contains(&format!(r#""version":{version}"#)));
-            assert_eq!(StreamMetadata::decode(&bytes).unwrap(), metadata);
+            assert_eq!(StreamMetadata::decode(&metadata.encode()).unwrap(), metadata);
         }
     }
 }

@@ -35,10 +35,6 @@ pub(crate) const BASE_FROM: &str = "base-from";
 pub(crate) const LOAD_PROGRESS: &str = "load-progress";
 pub(crate) const LOST: &str = "lost";
 
-/// The settings that need version 5 of the metadata. An earlier program would take them for damage.
-pub(super) const SINCE_VERSION_5: [&str; 6] =
-    [UNKNOWN_SCHEMAS, LOAD_PROGRESS, LOG_COMPACTION, COMPACTION_LAG, TOMBSTONE_RETENTION, BASE_FROM];
-
 /// An internal setting that remembers the retention limit which `--expire NAME=…` once gave this stream. Users cannot
 /// set it.
 const EXPIRE_BY_OPTION: &str = "expire-by-option";
