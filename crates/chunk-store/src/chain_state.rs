@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::sync::OnceLock;
 
 use crate::entry::{Entry, EpochMarker};
-use crate::epoch::{Epoch, VERSION};
+use crate::epoch::{Epoch, FORMAT};
 use crate::manifest::{Manifest, manifest_name, split_epoch};
 use crate::shared_chunk::SharedChunk;
 use crate::summary::PackedSummary;
@@ -92,7 +92,16 @@ impl ChainState {
         let chunks = live.into_iter().filter_map(|index| self.manifests.get(index));
         let chunks = chunks.map(|chunk| (chunk.manifest().clone(), chunk.packed().cloned())).collect();
         let head = self.manifest_at(head)?.clone();
-        Some(Epoch { chunks, digest, first_mark, head, mark, number: epoch, version: VERSION, written_ms: 0 })
+        Some(Epoch {
+            chunks,
+            digest,
+            first_mark,
+            head,
+            mark,
+            number: epoch,
+            version: FORMAT.newest,
+            written_ms: 0,
+        })
     }
 
     pub(crate) fn epoch(&self) -> u64 {

@@ -5,8 +5,9 @@
 
 use std::borrow::Cow;
 
-use crate::decode_error::DecodeError;
-use crate::error::Error;
+use serde::de::DeserializeOwned;
+use versioned::{DecodeError, Format};
+
 use crate::manifest::digest_of;
 
 const KEY_START: &[u8] = b"{\"checksum\":\"";
@@ -19,17 +20,14 @@ pub fn add(object: &[u8]) -> Vec<u8> {
     [KEY_START, digest_of(object).as_bytes(), KEY_END, object.get(1..).unwrap_or_default()].concat()
 }
 
-/// Verifies the checksum of an object, and returns the object without it. An object that does not start with the
-/// `checksum` key is returned unchanged, also if that key's name is corrupt. `name` is for the error message.
-///
-/// # Errors
-/// [`Error::Damaged`].
-pub fn strip<'a>(name: &str, bytes: &'a [u8]) -> Result<Cow<'a, [u8]>, Error> {
-    try_strip(bytes).map_err(|error| error.into_error(name))
+/// Verifies the checksum of an object, checks its version, and parses it.
+pub fn decode<T: DeserializeOwned>(format: Format, bytes: &[u8]) -> Result<T, DecodeError> {
+    format.decode(&strip(bytes)?)
 }
 
-/// Like [`strip`], with a typed cause.
-pub(crate) fn try_strip(bytes: &[u8]) -> Result<Cow<'_, [u8]>, DecodeError> {
+/// Verifies the checksum of an object, and returns the object without it. An object that does not start with the
+/// `checksum` key is returned unchanged, also if that key's name is corrupt.
+pub fn strip(bytes: &[u8]) -> Result<Cow<'_, [u8]>, DecodeError> {
     let Some(rest) = bytes.strip_prefix(KEY_START) else { return Ok(Cow::Borrowed(bytes)) };
     let verified_object = rest.split_at_checked(CHECKSUM_DIGITS).and_then(|(digits, rest)| {
         let object = [b"{", rest.strip_prefix(KEY_END)?].concat();

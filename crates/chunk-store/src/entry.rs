@@ -6,15 +6,14 @@
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
+use versioned::DecodeError;
 
 use crate::checksum;
-use crate::decode_error::{DecodeError, VersionProbe};
 use crate::error::Error;
-use crate::manifest::{Manifest, ensure_chunk_version, split_epoch};
+use crate::manifest::{FORMAT, Manifest, split_epoch};
 use crate::summary::Summary;
 
-/// The format version of a marker. A marker has exactly the keys of a version 1 manifest, so that earlier releases
-/// can parse it, and report an unknown version instead of corruption.
+/// The format version of a marker. It has exactly the keys of a version 1 manifest.
 const MARKER_VERSION: u32 = 3;
 /// The version of a marker that reverts chunks.
 const REVERT_MARKER_VERSION: u32 = 4;
@@ -51,24 +50,13 @@ struct StoredEntry {
 impl Entry {
     /// Parses an entry, and checks that it is consistent.
     pub(crate) fn decode(name: &str, stored: &[u8]) -> Result<Entry, Error> {
-        Entry::try_decode(stored).map_err(|error| error.into_error(name))
+        Entry::try_decode(stored).map_err(|error| Error::undecodable(name, error))
     }
 
     /// Like [`Entry::decode`], with a typed cause.
     pub(crate) fn try_decode(stored: &[u8]) -> Result<Entry, DecodeError> {
-        let bytes = &*checksum::try_strip(stored)?;
-        let StoredEntry { manifest, summary } = match serde_json::from_slice(bytes) {
-            Ok(parsed) => parsed,
-            Err(error) => {
-                // A later version may have other keys, so only the version can tell whether this is corruption.
-                if let Ok(VersionProbe { version }) = serde_json::from_slice(bytes)
-                    && !is_marker_version(version)
-                {
-                    ensure_chunk_version(version)?;
-                }
-                return Err(DecodeError::Corrupt(format!("not a valid manifest: {error}")));
-            }
-        };
+        let bytes = &*checksum::strip(stored)?;
+        let StoredEntry { manifest, summary } = FORMAT.decode(bytes)?;
 
         let epoch = manifest.path.strip_prefix(MARKER_PATH_PREFIX).and_then(|number| number.parse().ok());
         let entry = if let Some(epoch) = epoch

@@ -9,11 +9,11 @@
 use bytes::Bytes;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
+use versioned::{DecodeError, Format};
 
 use crate::checksum;
-use crate::decode_error::{DecodeError, VersionProbe};
 use crate::error::Error;
-use crate::manifest::{Manifest, ensure_chunk_version};
+use crate::manifest::{self, Manifest};
 use crate::store::Store;
 use crate::summary::PackedSummary;
 
@@ -30,7 +30,7 @@ pub(crate) const SPARE: &str = "upkeep/epoch.json";
 /// Enough for several hundred thousand chunks.
 pub(crate) const BYTES_MAX: u64 = 1 << 30;
 
-pub(crate) const VERSION: u32 = 1;
+pub(crate) const FORMAT: Format = Format::new("epoch", 1);
 
 /// The state of a chain right after an epoch marker. The fields are sorted by name, because the JSON is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,6 +51,18 @@ pub struct Epoch {
     pub(crate) version: u32,
     /// When the object was written, by its writer's clock.
     pub(crate) written_ms: u64,
+}
+
+/// The versions of the manifests in an epoch, whatever their other keys are.
+#[derive(Deserialize)]
+struct ManifestVersions {
+    chunks: Vec<(ManifestVersion, IgnoredAny)>,
+    head: ManifestVersion,
+}
+
+#[derive(Deserialize)]
+struct ManifestVersion {
+    version: u32,
 }
 
 pub(crate) fn epoch_name(number: u64) -> String {
@@ -164,7 +176,7 @@ impl Epoch {
     }
 
     fn decode(number: u64, bytes: &[u8]) -> Result<Epoch, Error> {
-        Epoch::try_decode(number, bytes).map_err(|error| error.into_error(&epoch_name(number)))
+        Epoch::try_decode(number, bytes).map_err(|error| Error::undecodable(epoch_name(number), error))
     }
 
     /// Parses and validates the object of the epoch with this number.
@@ -182,20 +194,18 @@ impl Epoch {
     }
 
     fn parse(stored: &[u8]) -> Result<Epoch, DecodeError> {
-        let bytes = &*checksum::try_strip(stored)?;
-        serde_json::from_slice(bytes).or_else(|error| {
-            // A later version may have other keys, so only the versions can tell whether this is corruption.
-            ensure_known_versions(bytes)?;
-            Err(DecodeError::Corrupt(format!("not a valid epoch: {error}")))
-        })
+        let bytes = &*checksum::strip(stored)?;
+        FORMAT.version_of(bytes)?;
+        if let Ok(ManifestVersions { chunks, head }) = serde_json::from_slice(bytes) {
+            for chunk in chunks.into_iter().map(|(chunk, _)| chunk).chain([head]) {
+                manifest::FORMAT.ensure_not_newer(chunk.version)?;
+            }
+        }
+        FORMAT.parse(bytes)
     }
 
     fn validate(&self, number: u64) -> Result<(), DecodeError> {
-        // The versions come first, because a later version may have other rules.
         let live_chunks = || self.chunks.iter().map(|(chunk, _)| chunk);
-        ensure_epoch_version(self.version)?;
-        live_chunks().chain([&self.head]).try_for_each(|chunk| ensure_chunk_version(chunk.version))?;
-
         if self.number != number {
             return Err(DecodeError::Corrupt(format!("it identifies itself as epoch {}", self.number)));
         }
@@ -212,33 +222,6 @@ impl Epoch {
         }
         live_chunks().chain([&self.head]).try_for_each(Manifest::validate)
     }
-}
-
-/// Checks the versions of an epoch object and of its manifests, as far as they can be read. All other keys are ignored.
-fn ensure_known_versions(json: &[u8]) -> Result<(), DecodeError> {
-    #[derive(Deserialize)]
-    struct ManifestVersions {
-        chunks: Vec<(VersionProbe, IgnoredAny)>,
-        head: VersionProbe,
-    }
-
-    if let Ok(VersionProbe { version }) = serde_json::from_slice(json) {
-        ensure_epoch_version(version)?;
-    }
-    if let Ok(ManifestVersions { chunks, head }) = serde_json::from_slice(json) {
-        for (chunk, _) in chunks {
-            ensure_chunk_version(chunk.version)?;
-        }
-        ensure_chunk_version(head.version)?;
-    }
-    Ok(())
-}
-
-fn ensure_epoch_version(version: u32) -> Result<(), DecodeError> {
-    if version == VERSION {
-        return Ok(());
-    }
-    Err(DecodeError::UnknownVersion(format!("version {version} is not known; this program reads {VERSION}")))
 }
 
 impl Store {

@@ -5,6 +5,7 @@
 //! dataset's records. A plan may also require each block to name the hash of its *parent*, as in a blockchain.
 
 use rtrans::TransId;
+use versioned::{DecodeError, NewerFormat};
 
 /// The reason why a call failed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -45,13 +46,21 @@ pub enum Error {
         /// What the check observed.
         what: String,
     },
-    /// An object of the store is missing, corrupt, or of an unknown version.
+    /// An object of the store is missing or corrupt.
     #[error("{name}: {what}")]
     Damaged {
         /// The name of the object.
         name: String,
         /// What was found, and what was expected.
         what: String,
+    },
+    /// A newer program has written an object. It is not damaged, so no repair may give it up.
+    #[error("{name}: {format}")]
+    NewerFormat {
+        /// The name of the object.
+        name: String,
+        /// Its version, and the newest one that this program reads.
+        format: NewerFormat,
     },
     /// Sealing stopped, and needs an operator's decision to continue.
     #[error("sealing stopped: {0}")]
@@ -146,6 +155,29 @@ impl Error {
     /// Returns an [`Error::Damaged`].
     pub fn damaged(name: impl Into<String>, what: impl Into<String>) -> Error {
         Error::Damaged { name: name.into(), what: what.into() }
+    }
+
+    /// Returns the error for the object with this name, which cannot be decoded.
+    pub fn undecodable(name: impl Into<String>, error: DecodeError) -> Error {
+        match error {
+            DecodeError::Newer(format) => Error::NewerFormat { name: name.into(), format },
+            DecodeError::Corrupt(what) => Error::damaged(name, what),
+        }
+    }
+
+    /// Returns `None` for a corrupt object, which the caller replaces or gives up.
+    ///
+    /// # Errors
+    /// [`Error::NewerFormat`].
+    pub fn skip_corrupt<T>(
+        name: impl Into<String>,
+        decoded: Result<T, DecodeError>,
+    ) -> Result<Option<T>, Error> {
+        match decoded {
+            Ok(object) => Ok(Some(object)),
+            Err(DecodeError::Corrupt(_)) => Ok(None),
+            Err(newer) => Err(Error::undecodable(name, newer)),
+        }
     }
 
     /// Returns true if a retry may succeed without an operator's intervention.

@@ -31,7 +31,6 @@ mod checkpoint;
 pub mod checksum;
 mod connection_settings;
 mod copy;
-mod decode_error;
 mod disk_place;
 mod entry;
 mod epoch;

@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use versioned::{DecodeError, Format};
 
-use crate::decode_error::DecodeError;
 use crate::entry::Entry;
 use crate::error::Error;
 
@@ -18,9 +18,10 @@ pub(crate) const MANIFESTS: &str = "manifests";
 pub(crate) const CHUNKS: &str = "chunks";
 /// Large enough for a chunk with many small gaps, and small enough that a foreign object cannot exhaust memory.
 pub(crate) const MANIFEST_BYTES_MAX: u64 = 64 << 20;
-/// Version 2 has the same keys as version 1. Its chunks have a file with the table's inferred schema, and releases that
-/// do not know this file must not touch them.
-const VERSIONS: std::ops::RangeInclusive<u32> = 1..=2;
+/// Versions 3 and 4 are the markers of epochs.
+pub(crate) const FORMAT: Format = Format::new("manifest", 4);
+/// Version 2 has the same keys as version 1. Its chunks have a file with the table's inferred schema.
+const CHUNK_VERSIONS: std::ops::RangeInclusive<u32> = 1..=2;
 const FILES_MAX: usize = 64;
 /// No file has this many bytes or rows. The limit keeps a corrupt count from overflowing a sum.
 const COUNT_MAX: u64 = 1 << 48;
@@ -134,7 +135,7 @@ impl Manifest {
     /// Parses a manifest, and checks that it is consistent.
     ///
     /// # Errors
-    /// [`Error::Damaged`].
+    /// [`Error::Damaged`]; [`Error::NewerFormat`].
     pub fn decode(name: &str, bytes: &[u8]) -> Result<Manifest, Error> {
         match Entry::decode(name, bytes)? {
             Entry::Chunk(manifest, _) => Ok(*manifest),
@@ -191,8 +192,6 @@ impl Manifest {
 
     /// Checks everything that can be checked without other manifests.
     pub(crate) fn validate(&self) -> Result<(), DecodeError> {
-        ensure_chunk_version(self.version)?;
-
         let is_plain =
             |part: &str| !part.is_empty() && !part.starts_with('.') && !part.contains(['\\', '\0']);
         let are_ranges_valid = self.first_block <= self.last_block
@@ -206,6 +205,7 @@ impl Manifest {
         });
 
         let checks = [
+            (CHUNK_VERSIONS.contains(&self.version), "its version is not that of a chunk"),
             (self.sequence > 0, "its sequence number is 0"),
             (are_ranges_valid, "its block range or record range is invalid"),
             (are_gaps_valid, "its gaps do not lie between its blocks"),
@@ -243,15 +243,6 @@ impl Manifest {
             Some(_) => Ok(()),
         }
     }
-}
-
-/// Checks that this program knows the version of a chunk's manifest.
-pub(crate) fn ensure_chunk_version(version: u32) -> Result<(), DecodeError> {
-    if VERSIONS.contains(&version) {
-        return Ok(());
-    }
-    let what = format!("version {version} is not known; this program reads chunks of versions 1 and 2");
-    Err(DecodeError::UnknownVersion(what))
 }
 
 /// The content address of a chunk: BLAKE3 over the dataset, the blocks, and the names and digests of its files. It does

@@ -9,9 +9,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use host::Clock;
 
-use crate::decode_error::DecodeError;
 use crate::entry::{Entry, EpochMarker};
-use crate::epoch::{self, EPOCHS, Epoch, SPARE, VERSION, epoch_name};
+use crate::epoch::{self, EPOCHS, Epoch, FORMAT, SPARE, epoch_name};
 use crate::error::Error;
 use crate::manifest::{
     CHUNKS, MANIFEST_BYTES_MAX, MANIFESTS, Manifest, digest_of, manifest_name, sequence_of, split_epoch,
@@ -44,8 +43,7 @@ impl Salvage {
     /// nothing.
     ///
     /// # Errors
-    /// [`Error::Store`]; [`Error::Damaged`] for an object of an unknown version, which a later release may have
-    /// written.
+    /// [`Error::Store`]; [`Error::NewerFormat`].
     pub fn of(store: &Store) -> Result<Salvage, Error> {
         let epochs: Vec<u64> =
             store.place().list(EPOCHS, "")?.iter().filter_map(|name| sequence_of(name)).collect();
@@ -75,7 +73,7 @@ impl Salvage {
             };
             salvage.last_sequence = sequence;
             salvage.last_digest = digest_of(&bytes);
-            if let Some(entry) = skip_corrupt(&name, Entry::try_decode(&bytes))?
+            if let Some(entry) = Error::skip_corrupt(&name, Entry::try_decode(&bytes))?
                 && entry.sequence() == sequence
             {
                 salvage.apply(entry);
@@ -185,7 +183,8 @@ impl Salvage {
         }
 
         let chunks = self.chunks.into_values().collect();
-        let epoch = Epoch { chunks, digest, first_mark, head, mark, number, version: VERSION, written_ms: 0 };
+        let epoch =
+            Epoch { chunks, digest, first_mark, head, mark, number, version: FORMAT.newest, written_ms: 0 };
         epoch.write(store, clock).map(|()| true)
     }
 }
@@ -203,7 +202,7 @@ fn newest_intact_epoch(store: &Store, numbers: &[u64]) -> Result<Option<Epoch>, 
         if bytes.is_empty() {
             break;
         }
-        if let Some(epoch) = skip_corrupt(&name, Epoch::try_decode(*number, &bytes))? {
+        if let Some(epoch) = Error::skip_corrupt(&name, Epoch::try_decode(*number, &bytes))? {
             return Ok(Some(epoch));
         }
     }
@@ -213,19 +212,9 @@ fn newest_intact_epoch(store: &Store, numbers: &[u64]) -> Result<Option<Epoch>, 
 /// Returns the spare copy of a recent epoch, unless it is missing or corrupt.
 fn spare_epoch(store: &Store) -> Result<Option<Epoch>, Error> {
     match store.place().get(SPARE, epoch::BYTES_MAX) {
-        Ok(Some(bytes)) => skip_corrupt(SPARE, Epoch::try_decode_spare(&bytes)),
+        Ok(Some(bytes)) => Error::skip_corrupt(SPARE, Epoch::try_decode_spare(&bytes)),
         // `Damaged` means that the object is too large to be an epoch.
         Ok(None) | Err(Error::Damaged { .. }) => Ok(None),
         Err(error) => Err(error),
-    }
-}
-
-/// Returns `None` for a corrupt object. An unknown version is an error, because giving up what a later release wrote
-/// would lose valid data.
-fn skip_corrupt<T>(name: &str, decoded: Result<T, DecodeError>) -> Result<Option<T>, Error> {
-    match decoded {
-        Ok(object) => Ok(Some(object)),
-        Err(DecodeError::Corrupt(_)) => Ok(None),
-        Err(error @ DecodeError::UnknownVersion(_)) => Err(error.into_error(name)),
     }
 }

@@ -9,6 +9,7 @@
 use bytes::Bytes;
 use rtrans::{Place, TransId};
 use serde::{Deserialize, Serialize};
+use versioned::Format;
 
 use crate::checksum;
 use crate::error::Error;
@@ -18,6 +19,8 @@ use crate::store::Store;
 
 /// The directory of the notes.
 pub(crate) const TIMELINES: &str = "timelines";
+
+const FORMAT: Format = Format::new("timeline note", 1);
 
 /// Ample for the longest history.
 const BYTES_MAX: u64 = 1 << 20;
@@ -52,13 +55,14 @@ impl TimelineNote {
     /// `None` if the note is missing, or if neither its content nor its name is usable.
     pub(crate) fn read(store: &Store, name: &str, chunk: &Manifest) -> Result<Option<TimelineNote>, Error> {
         let Some(bytes) = read_bytes(store, name)? else { return Ok(None) };
-        Ok(TimelineNote::decode(&bytes).or_else(|| TimelineNote::of_name(name, chunk)))
+        Ok(TimelineNote::decode(name, &bytes)?.or_else(|| TimelineNote::of_name(name, chunk)))
     }
 
     /// Reads the note of an unknown chunk. Returns `None` if it is missing, corrupt, or an empty note of an earlier
     /// version.
     pub(crate) fn read_any(store: &Store, name: &str) -> Result<Option<TimelineNote>, Error> {
-        Ok(read_bytes(store, name)?.and_then(|bytes| TimelineNote::decode(&bytes)))
+        let Some(bytes) = read_bytes(store, name)? else { return Ok(None) };
+        TimelineNote::decode(name, &bytes)
     }
 
     /// Returns [`Error::Damaged`] if a note of this chunk fails its checksum. Readers ignore the content of such a
@@ -67,7 +71,7 @@ impl TimelineNote {
         for name in
             store.place().list(TIMELINES, "")?.iter().filter(|name| name.starts_with(&chunk.last_record))
         {
-            if read_bytes(store, name)?.is_some_and(|bytes| checksum::strip(TIMELINES, &bytes).is_err()) {
+            if read_bytes(store, name)?.is_some_and(|bytes| checksum::strip(&bytes).is_err()) {
                 let what = "it does not match its checksum; no rows are lost, and the next chunk gets a new timeline \
                     file";
                 return Err(Error::damaged(format!("{TIMELINES}/{name}"), what));
@@ -76,8 +80,8 @@ impl TimelineNote {
         Ok(())
     }
 
-    fn decode(bytes: &[u8]) -> Option<TimelineNote> {
-        serde_json::from_slice(&checksum::strip(TIMELINES, bytes).ok()?).ok()
+    fn decode(name: &str, bytes: &[u8]) -> Result<Option<TimelineNote>, Error> {
+        Error::skip_corrupt(format!("{TIMELINES}/{name}"), checksum::decode(FORMAT, bytes))
     }
 
     /// Derives a note from its name, which ends with the timeline. Earlier versions wrote only such names, with empty

@@ -8,19 +8,19 @@
 use std::collections::BTreeMap;
 
 use chunk_store::Error;
-use serde::de::{DeserializeOwned, Error as _};
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use versioned::Format;
 
 use crate::ranges::Ranges;
 
-/// The format version that this program writes, and the highest that it reads.
-const VERSION: u32 = 1;
+/// All documents share one version.
+const FORMAT: Format = Format::new("fleet document", 1);
 
 /// A worker's heartbeat. Only the worker itself writes it, and overwrites it periodically.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Heartbeat {
     /// The version of the format: 1.
-    #[serde(deserialize_with = "known_version")]
     pub version: u32,
     /// The worker's name, which is also the name of the heartbeat object.
     pub name: String,
@@ -63,7 +63,6 @@ pub struct Heartbeat {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannerStatus {
     /// The version of the format: 1.
-    #[serde(deserialize_with = "known_version")]
     pub version: u32,
     /// Changes with every poll. A running planner is detected from this change, so no clocks are compared.
     #[serde(rename = "look")]
@@ -100,7 +99,6 @@ pub struct PlannerStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
     /// The version of the format: 1.
-    #[serde(deserialize_with = "known_version")]
     pub version: u32,
     /// The number of the plan, starting at 1.
     pub number: u64,
@@ -121,7 +119,6 @@ pub struct Plan {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlanChanges {
     /// The format version.
-    #[serde(deserialize_with = "known_version")]
     pub version: u32,
     /// The shares that were written for this plan, by worker name.
     pub shares: BTreeMap<String, Share>,
@@ -175,7 +172,6 @@ pub struct ReplicationRule {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicationRules {
     /// The version of the format: 1.
-    #[serde(deserialize_with = "known_version")]
     pub version: u32,
     /// The rules, in order.
     pub copies: Vec<ReplicationRule>,
@@ -228,7 +224,6 @@ pub struct ShareId {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Share {
     /// The version of the format: 1.
-    #[serde(deserialize_with = "known_version")]
     pub version: u32,
     /// The chunks that the worker downloads and keeps.
     pub keeps: Vec<Ranges>,
@@ -264,7 +259,12 @@ impl Share {
     /// Returns an empty share for this many stores.
     pub(crate) fn empty(stores: usize) -> Share {
         let empty_lists = vec![Ranges::default(); stores];
-        Share { version: VERSION, keeps: empty_lists.clone(), hands_over: empty_lists, deferred: Vec::new() }
+        Share {
+            version: FORMAT.newest,
+            keeps: empty_lists.clone(),
+            hands_over: empty_lists,
+            deferred: Vec::new(),
+        }
     }
 
     /// Returns how many chunks the worker should have.
@@ -299,16 +299,5 @@ pub(crate) fn encode(document: &impl Serialize) -> Vec<u8> {
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(name: &str, bytes: &[u8]) -> Result<T, Error> {
-    serde_json::from_slice(bytes).map_err(|error| Error::damaged(name, format!("it cannot be read: {error}")))
-}
-
-/// Deserializes the version of a document, and rejects a version that this program does not support.
-fn known_version<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u32, D::Error> {
-    match u32::deserialize(deserializer)? {
-        version @ 1..=VERSION => Ok(version),
-        version => {
-            let what = format!("version {version} is not known; this program reads {VERSION}");
-            Err(D::Error::custom(what))
-        }
-    }
+    FORMAT.decode(bytes).map_err(|error| Error::undecodable(name, error))
 }

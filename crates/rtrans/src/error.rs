@@ -71,6 +71,14 @@ pub enum Error {
         /// The suggested alternative.
         instead: &'static str,
     },
+    /// A newer version has written the log. It is not corrupt, and no repair changes it.
+    #[error("{}: {what}", path.display())]
+    NewerFormat {
+        /// The file that shows it.
+        path: PathBuf,
+        /// Its version, and the newest one that this program reads.
+        what: String,
+    },
     /// Bytes on disk differ from what was written. All other records can still be read.
     #[error("corrupt: {0}")]
     Corrupt(Corruption),

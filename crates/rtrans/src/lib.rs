@@ -75,6 +75,7 @@ mod maintenance;
 mod metrics;
 mod name_locks;
 mod names;
+mod newer_format;
 mod options;
 mod ownership;
 mod parameters;

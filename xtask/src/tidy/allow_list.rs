@@ -30,6 +30,7 @@ const PURE: &[&str] = &[
     "quantity",
     "query-wire",
     "text-fields",
+    "versioned",
 ];
 
 /// The things that a file needs permission for.

@@ -15,17 +15,18 @@ struct Crate {
 
 const CRATES: &[Crate] = &[
     Crate { name: "host", uses: &[], uses_in_tests: &[] },
+    Crate { name: "versioned", uses: &[], uses_in_tests: &[] },
     Crate { name: "budget", uses: &[], uses_in_tests: &[] },
     Crate { name: "connections", uses: &[], uses_in_tests: &[] },
     Crate { name: "buckets", uses: &["connections"], uses_in_tests: &[] },
     Crate {
         name: "data-manager",
-        uses: &["buckets", "host", "connections"],
+        uses: &["buckets", "host", "connections", "versioned"],
         uses_in_tests: &["origin", "test-locks"],
     },
-    Crate { name: "rtrans", uses: &["host"], uses_in_tests: &["test-locks"] },
-    Crate { name: "chunk-store", uses: &["buckets", "host", "rtrans"], uses_in_tests: &[] },
-    Crate { name: "fleet", uses: &["chunk-store", "host"], uses_in_tests: &[] },
+    Crate { name: "rtrans", uses: &["host", "versioned"], uses_in_tests: &["test-locks"] },
+    Crate { name: "chunk-store", uses: &["buckets", "host", "rtrans", "versioned"], uses_in_tests: &[] },
+    Crate { name: "fleet", uses: &["chunk-store", "host", "versioned"], uses_in_tests: &[] },
     Crate { name: "intake", uses: &[], uses_in_tests: &[] },
     Crate { name: "kafka-wire", uses: &[], uses_in_tests: &[] },
     Crate { name: "text-fields", uses: &[], uses_in_tests: &[] },
@@ -46,7 +47,16 @@ const CRATES: &[Crate] = &[
     Crate { name: "s3-endpoint", uses: &["buckets", "host", "http-server"], uses_in_tests: &[] },
     Crate {
         name: "sealer",
-        uses: &["budget", "chunk-store", "host", "ngram-filter", "quantity", "rtrans", "text-fields"],
+        uses: &[
+            "budget",
+            "chunk-store",
+            "host",
+            "ngram-filter",
+            "quantity",
+            "rtrans",
+            "text-fields",
+            "versioned",
+        ],
         uses_in_tests: &[],
     },
     Crate {
@@ -56,7 +66,7 @@ const CRATES: &[Crate] = &[
     },
     Crate {
         name: "streams",
-        uses: &["buckets", "budget", "chunk-store", "host", "quantity", "rtrans", "sealer"],
+        uses: &["buckets", "budget", "chunk-store", "host", "quantity", "rtrans", "sealer", "versioned"],
         uses_in_tests: &[],
     },
     Crate { name: "origin", uses: &[], uses_in_tests: &[] },

@@ -495,7 +495,7 @@ fn store_with_an_epoch() -> (Store, Arc<CountingPlace>) {
 /// Edits a stored JSON object as another program would have written it. A checksum stays valid.
 fn rewrite(store: &Store, name: &str, edit: impl FnOnce(&mut serde_json::Value)) {
     let stored = store.place().get(name, u64::MAX).unwrap().unwrap();
-    let plain = crate::checksum::strip(name, &stored).unwrap();
+    let plain = crate::checksum::strip(&stored).unwrap();
     let mut object = serde_json::from_slice(&plain).unwrap();
     edit(&mut object);
     let edited = format!("{object}\n").into_bytes();
@@ -516,11 +516,11 @@ fn assert_salvage_rejects_version(name: &str, pointer: &str, edit: fn(&mut serde
 
     let accepted =
         crate::Salvage::of(&store).and_then(|salvage| salvage.begin_epoch(&store, &Clock::system()));
-    let Err(Error::Damaged { name: rejected, what }) = accepted else {
+    let Err(Error::NewerFormat { name: rejected, format }) = accepted else {
         panic!("{name} {pointer}: {accepted:?}")
     };
     assert_eq!(rejected, name);
-    assert!(what.starts_with("version 9 is not known; this program reads "), "{what}");
+    assert!(format.to_string().starts_with("it has version 9 of the "), "{format}");
     assert_eq!(*place.objects.lock().unwrap(), before);
 }
 

@@ -5,12 +5,12 @@
 //! Other programs may read it too. It ends in its own checksum, which is verified before anything else is read.
 
 use std::io;
-use std::ops::RangeInclusive;
 use std::path::Path;
 
 use host::Disk;
 use serde::{Deserialize, Serialize};
 use url::Url;
+use versioned::{DecodeError, Format};
 
 use crate::data_chunk::{BlockRange, ChunkId, DatasetId, hex_id, parse_hex_id};
 use crate::data_dir::reading::read_file;
@@ -23,8 +23,8 @@ use crate::on_disk::record::Record;
 use crate::on_disk::summed_json::{check_sum, encode_with_sum};
 use crate::text::quoted;
 
-/// The supported format versions. Version 1 requires a BLAKE3 digest of every file.
-const FORMATS: RangeInclusive<u32> = 1..=2;
+/// Version 1 requires a BLAKE3 digest of every file.
+const FORMAT: Format = Format { name: "chunk manifest", key: "format", newest: 2 };
 /// Twice the length of a manifest with 64 files and the longest names and URLs.
 const BYTES_MAX: usize = 1 << 20;
 /// A longer URL is left out of the manifest.
@@ -91,7 +91,11 @@ impl Manifest {
     /// Reads and checks the manifest in a chunk's directory.
     pub(crate) fn read(disk: &Disk, chunk: &Path) -> io::Result<Manifest> {
         let bytes = read_file(disk, &chunk.join(layout::MANIFEST), BYTES_MAX as u64 + 1)?;
-        Manifest::decode(&bytes).map_err(io_errors::invalid)
+        Manifest::decode(&bytes).map_err(|error| match error {
+            DecodeError::Corrupt(reason) => io_errors::invalid(reason),
+            // This kind proves no corruption, so the chunk is left as it is.
+            DecodeError::Newer(format) => io::Error::new(io::ErrorKind::Unsupported, format),
+        })
     }
 
     /// Returns the chunk's index record. The manifest stores neither `dir`, the position of the data directory, nor
@@ -113,7 +117,7 @@ impl Manifest {
     /// Returns the manifest as pretty-printed JSON. The encoding is deterministic.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let document = Document {
-            format: *FORMATS.end(),
+            format: FORMAT.newest,
             id: hex_id(&self.id),
             dataset_id: hex_id(&self.dataset_id),
             first_block: self.block_range.start,
@@ -125,21 +129,13 @@ impl Manifest {
     }
 
     /// Parses a document. The error says what is wrong with it.
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Manifest, String> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Manifest, DecodeError> {
         if bytes.len() > BYTES_MAX {
-            return Err(format!("it has {} bytes, and at most {BYTES_MAX} are read", bytes.len()));
+            return Err(format!("it has {} bytes, and at most {BYTES_MAX} are read", bytes.len()).into());
         }
 
         check_sum(bytes)?;
-        let document: Document =
-            serde_json::from_slice(bytes).map_err(|error| format!("it is not a chunk manifest: {error}"))?;
-        if !FORMATS.contains(&document.format) {
-            let newest = FORMATS.end();
-            return Err(format!(
-                "it has format {}, and this program reads formats up to {newest}",
-                document.format
-            ));
-        }
+        let document: Document = FORMAT.decode(bytes)?;
 
         let id = parse_hex_id(&document.id).ok_or("its id is not 64 hex digits")?;
         let dataset_id = parse_hex_id(&document.dataset_id).ok_or("its dataset_id is not 64 hex digits")?;
@@ -150,12 +146,12 @@ impl Manifest {
 
         check_file_names(document.files.iter().map(|file| file.name.as_str()))?;
         if !document.files.is_sorted_by(|left, right| left.name < right.name) {
-            return Err("its files are not sorted by name".to_string());
+            return Err("its files are not sorted by name".into());
         }
         if document.files.iter().map(|file| file.size).try_fold(0u64, u64::checked_add).is_none() {
-            return Err("the sizes of its files add up to more than 2^64 bytes".to_string());
+            return Err("the sizes of its files add up to more than 2^64 bytes".into());
         }
-        let files = document.files.into_iter().map(DocumentFile::checked).collect::<Result<_, _>>()?;
+        let files = document.files.into_iter().map(DocumentFile::checked).collect::<Result<_, String>>()?;
         Ok(Manifest { id, dataset_id, block_range, files, published_unix: document.published_unix })
     }
 }

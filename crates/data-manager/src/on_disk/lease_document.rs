@@ -2,13 +2,14 @@
 //! the listed chunks on disk, across restarts, until it expires or its owner releases it.
 
 use serde::{Deserialize, Serialize};
+use versioned::Format;
 
 use crate::data_chunk::{ChunkId, hex_id, parse_hex_id};
 use crate::lease::{LEASE_CHUNKS_MAX, LIFETIMES, LeaseRecord, check_name, check_owner};
 use crate::milliseconds::milliseconds;
 use crate::on_disk::summed_json::{check_sum, encode_with_sum};
 
-const FORMAT: u32 = 1;
+const FORMAT: Format = Format { name: "lease file", key: "format", newest: 1 };
 
 #[derive(Serialize, Deserialize)]
 struct Document {
@@ -24,7 +25,7 @@ struct Document {
 /// Returns the contents of a lease's file.
 pub(crate) fn encode(record: &LeaseRecord) -> Vec<u8> {
     encode_with_sum(&Document {
-        format: FORMAT,
+        format: FORMAT.newest,
         name: record.name.to_string(),
         owner: record.owner.clone(),
         taken_unix_ms: record.taken_ms,
@@ -37,11 +38,7 @@ pub(crate) fn encode(record: &LeaseRecord) -> Vec<u8> {
 /// Parses the file of the lease `name`. The error says what is wrong with the file.
 pub(crate) fn decode(name: &str, bytes: &[u8]) -> Result<LeaseRecord, String> {
     check_sum(bytes)?;
-    let document: Document =
-        serde_json::from_slice(bytes).map_err(|error| format!("it is not a lease file: {error}"))?;
-    if document.format != FORMAT {
-        return Err(format!("it has format {}, and this program reads format {FORMAT}", document.format));
-    }
+    let document: Document = FORMAT.decode(bytes).map_err(|error| error.to_string())?;
 
     check_name(&document.name)?;
     check_owner(&document.owner)?;

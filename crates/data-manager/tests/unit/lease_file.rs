@@ -89,7 +89,7 @@ fn a_whole_document_that_breaks_a_rule_is_damage() {
     next.truncate(next.find(",\n  \"check\"").unwrap());
     let sum = crc32fast::hash(next.as_bytes());
     let next = format!("{next},\n  \"check\": \"{sum:08x}\"\n}}\n");
-    assert!(decode("spring", next.as_bytes()).unwrap_err().contains("format 2"));
+    assert!(decode("spring", next.as_bytes()).unwrap_err().contains("version 2"));
 }
 
 #[test]

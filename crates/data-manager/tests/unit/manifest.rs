@@ -132,7 +132,7 @@ fn content_that_breaks_a_rule_is_refused_by_name_although_its_sum_fits() {
     let id = "01".repeat(32);
     let digest = "b3".repeat(32);
     let cases = [
-        ("\"format\": 2", "\"format\": 3", "format 3"),
+        ("\"format\": 2", "\"format\": 3", "version 3"),
         ("\"blake3\"", "\"blake4\"", "one of blake3 and xxh3"),
         ("\"blake3\": \"b3", "\"xxh3\": \"b3\", \"blake3\": \"b3", "one of blake3 and xxh3"),
         ("\"blake3\": \"b3", "\"xxh3\": \"b3", "32 hex digits"),
@@ -154,7 +154,7 @@ fn content_that_breaks_a_rule_is_refused_by_name_although_its_sum_fits() {
         ("\"published_unix\"", "\"published\"", "published_unix"),
     ];
     for (from, to, expected) in cases {
-        let message = Manifest::decode(&edited(from, to)).expect_err(to);
+        let message = Manifest::decode(&edited(from, to)).expect_err(to).to_string();
         assert!(message.contains(expected), "{to}: {message}");
     }
 }
@@ -164,15 +164,15 @@ fn a_chunk_without_files_or_with_sizes_beyond_counting_is_refused() {
     let none = Manifest { files: Vec::new(), ..manifest() };
     assert!(Manifest::decode(&none.encode()).is_err());
     let vast = Manifest { files: vec![file("a", u64::MAX), file("b", 1)], ..manifest() };
-    assert!(Manifest::decode(&vast.encode()).expect_err("vast").contains("2^64"));
+    assert!(Manifest::decode(&vast.encode()).expect_err("vast").to_string().contains("2^64"));
     let many = (10..75).map(|number| file(&format!("f{number}"), 1)).collect();
     let many = Manifest { files: many, ..manifest() };
-    assert!(Manifest::decode(&many.encode()).expect_err("65 files").contains("64"));
+    assert!(Manifest::decode(&many.encode()).expect_err("65 files").to_string().contains("64"));
 }
 
 #[test]
 fn a_document_that_is_too_long_is_refused_unread() {
-    let message = Manifest::decode(&vec![b' '; BYTES_MAX + 1]).expect_err("too long");
+    let message = Manifest::decode(&vec![b' '; BYTES_MAX + 1]).expect_err("too long").to_string();
     assert!(message.contains("at most"), "{message}");
 }
 

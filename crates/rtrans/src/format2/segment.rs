@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 
 use host::{Disk, Map};
+use versioned::Format;
 
 use crate::bytes::time_of;
 use crate::error::{Corruption, Error};
@@ -21,6 +22,7 @@ use crate::format2::segment_header::{SEGMENT_HEADER_BYTES, SegmentHeader};
 use crate::format2::table::{MemoryTable, OffsetTable, Piece, narrow};
 use crate::frame::{FRAME_HEADER_BYTES, FrameHeader, read_frame, verify_frames};
 use crate::ids::{TransId, TypeNo};
+use crate::newer_format::ensure_not_newer;
 use crate::parameters::Parameters;
 use crate::record::{AppendTimes, Peeked, Record, RecordBatch};
 
@@ -528,6 +530,9 @@ pub(crate) fn probe_header(disk: &Disk, path: &Path) -> Result<HeaderState, Erro
     let mut bytes = [0; SEGMENT_HEADER_BYTES];
     if disk.open_file(path)?.read_up_to_at(&mut bytes, 0)? < SEGMENT_HEADER_BYTES {
         return Ok(HeaderState::Blank);
+    }
+    if let Some(version) = SegmentHeader::version_of(&bytes) {
+        ensure_not_newer(Format::new("data file", 1), version, disk, path)?;
     }
     Ok(match SegmentHeader::decode(&bytes) {
         Some(header) => HeaderState::Valid(header),

@@ -44,6 +44,12 @@ impl SegmentHeader {
         with_crc(MAGIC, |bytes| self.put_into(bytes))
     }
 
+    /// Returns the version of an intact header, whatever its other fields are.
+    pub(crate) fn version_of(bytes: &[u8; SEGMENT_HEADER_BYTES]) -> Option<u16> {
+        let version = bytes.strip_prefix(b"LOGHOLD2")?.first_chunk()?;
+        has_crc(bytes).then_some(u16::from_le_bytes(*version))
+    }
+
     /// Decodes the header of a data file. Returns `None` for zeros, for another version, and for corrupt bytes.
     pub(crate) fn decode(bytes: &[u8]) -> Option<SegmentHeader> {
         let bytes = bytes.get(..SEGMENT_HEADER_BYTES)?;

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use host::{Clock, Disk, Watch, if_exists};
+use versioned::Format;
 
 use super::reader::{Reader, Source};
 use crate::consumer_name::ConsumerName;
@@ -17,6 +18,7 @@ use crate::control::{LogState, Position};
 use crate::error::{Corruption, Error};
 use crate::format1;
 use crate::format2::{self, TailReader};
+use crate::newer_format::ensure_not_newer;
 use crate::parameters::{METADATA, METADATA_BYTES, Parameters};
 use crate::store::Segments;
 use crate::tail_file::TAIL;
@@ -169,5 +171,16 @@ pub(crate) fn read_parameters(disk: &Disk) -> Result<Parameters, Error> {
     // One byte more than a valid file has, to detect a longer one.
     let mut bytes = [0; METADATA_BYTES + 1];
     let filled = file.read_up_to_at(&mut bytes, 0)?;
-    Parameters::decode(bytes.get(..filled).unwrap_or_default())
+    let parameters = Parameters::decode(bytes.get(..filled).unwrap_or_default());
+
+    // The file has no checksum. A version is corrupt, and not newer, if it needs its second byte, or if the data files
+    // were written with other parameters.
+    if let [version, 0, ..] = bytes
+        && let Err(newer) = ensure_not_newer(Format::new("log", 2), version.into(), disk, Path::new(METADATA))
+        && format2::metadata_crc(disk)?
+            .is_none_or(|crc| crc == crc32fast::hash(bytes.get(..filled).unwrap_or_default()))
+    {
+        return Err(newer);
+    }
+    parameters
 }

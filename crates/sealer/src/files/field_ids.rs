@@ -15,6 +15,7 @@ use arrow_schema::{DataType, Field, Fields, Schema, SchemaRef, TimeUnit};
 use chunk_store::{Error, Manifest, ManifestChain, Store};
 use parquet::arrow::PARQUET_FIELD_ID_META_KEY;
 use serde::{Deserialize, Serialize};
+use versioned::{DecodeError, Format};
 
 use crate::files::parquet_file::stored_schema;
 use crate::files::stored_shape::{self, StoredShape};
@@ -67,11 +68,7 @@ struct Columns<T> {
     version: u32,
 }
 
-/// The part of a column list that is parsed first, to learn the format of the rest.
-#[derive(Deserialize)]
-struct Version {
-    version: u32,
-}
+const FORMAT: Format = Format::new("column list", 2);
 
 /// The columns of a store's tables, as of the last column list that was read.
 #[derive(Clone, Debug, Default)]
@@ -293,7 +290,7 @@ impl FieldIds {
         loop {
             let name = object_name(self.lists_read + 1);
             let Some(bytes) = store.place().get(&name, OBJECT_BYTES_MAX)? else { return Ok(()) };
-            let (types, tables) = decode(&bytes).map_err(|what| Error::damaged(&name, what))?;
+            let (types, tables) = decode(&bytes).map_err(|error| Error::undecodable(&name, error))?;
             let has_same_types = self.lists_read == 0 || types == self.types;
             if !has_same_types
                 || !self.tables.iter().all(|(table, columns)| extends(columns, tables.get(table)))
@@ -467,25 +464,15 @@ fn extends(earlier_columns: &[TableColumn], later_columns: Option<&Vec<TableColu
 }
 
 /// Parses a column list of either version.
-fn decode(bytes: &[u8]) -> Result<(TypeSet, TableColumns), String> {
-    let parse_error = |error: serde_json::Error| format!("not a valid column list: {error}");
-    let Version { version } = serde_json::from_slice(bytes).map_err(parse_error)?;
-    match version {
-        1 => {
-            let Columns::<String> { tables, .. } = serde_json::from_slice(bytes).map_err(parse_error)?;
-            let column = |(id, name)| TableColumn { element: None, id, name, kind: String::new() };
-            let to_columns = |names: Vec<String>| (1..).zip(names).map(column).collect();
-            Ok((
-                TypeSet::First,
-                tables.into_iter().map(|(table, names)| (table, to_columns(names))).collect(),
-            ))
-        }
-        2 => {
-            let Columns { tables, .. } = serde_json::from_slice(bytes).map_err(parse_error)?;
-            Ok((TypeSet::Common, tables))
-        }
-        other => Err(format!("it has version {other}, which requires a newer Loghold")),
+fn decode(bytes: &[u8]) -> Result<(TypeSet, TableColumns), DecodeError> {
+    if FORMAT.version_of(bytes)? > 1 {
+        let Columns { tables, .. } = FORMAT.parse(bytes)?;
+        return Ok((TypeSet::Common, tables));
     }
+    let Columns::<String> { tables, .. } = FORMAT.parse(bytes)?;
+    let column = |(id, name)| TableColumn { element: None, id, name, kind: String::new() };
+    let to_columns = |names: Vec<String>| (1..).zip(names).map(column).collect();
+    Ok((TypeSet::First, tables.into_iter().map(|(table, names)| (table, to_columns(names))).collect()))
 }
 
 /// Returns a type's name in a column list. It describes the stored values, and not the unit of the input.

@@ -55,7 +55,7 @@ impl StoredShape {
             .ok_or_else(|| Error::damaged(&chunk.path, "it lacks its Parquet file or its schema file"))?;
         let name = shape_file(generation);
         let shape = Shape::decode(&read_file(&name)?);
-        let shape = shape.map_err(|what| Error::damaged(chunk.object_name(&name), what))?.into();
+        let shape = shape.map_err(|error| Error::undecodable(chunk.object_name(&name), error))?.into();
         Ok(Some(StoredShape { file, generation, shape }))
     }
 

@@ -9,6 +9,7 @@
 
 use serde::{Deserialize, Serialize};
 use text_fields::{TimeFormat, TimeZone};
+use versioned::{DecodeError, Format};
 
 use crate::inference::decimal_mark::DecimalMark;
 use crate::inference::kind::Kind;
@@ -19,6 +20,7 @@ use crate::values::envelope::Stamp;
 /// The version of the inference rule for new records. Rules 3 to 5 only add features to rule 2, so a table of any of
 /// them continues with this one.
 const RULE: u32 = 5;
+const FORMAT: Format = Format { name: "table schema", key: "rule", newest: RULE };
 
 /// The maximum number of leaf columns. Those beyond `SHALLOW_LEAVES_MAX` are reserved for top-level keys, and those
 /// beyond `NESTED_LEAVES_MAX` for the first two levels, so that deeply nested keys cannot use up all columns.
@@ -232,23 +234,9 @@ impl Shape {
         }
     }
 
-    /// Reads a stored schema. The rule is checked first, so that a schema from a newer version gets a clear error.
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Shape, String> {
-        #[derive(Deserialize)]
-        struct Version {
-            rule: u32,
-        }
-        let invalid_schema = |error: serde_json::Error| format!("not a valid table schema: {error}");
-        match serde_json::from_slice(bytes).map_err(invalid_schema)? {
-            Version { rule: 1 } => serde_json::from_slice(bytes).map_err(invalid_schema),
-            Version { rule: 2..=RULE } => {
-                Ok(Shape { rule: RULE, ..serde_json::from_slice(bytes).map_err(invalid_schema)? })
-            }
-            Version { rule } => Err(format!(
-                "it uses schema inference rule {rule}, but this version of Loghold supports rules up to \
-                 {RULE}"
-            )),
-        }
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Shape, DecodeError> {
+        let shape: Shape = FORMAT.decode(bytes)?;
+        Ok(if shape.rule == 1 { shape } else { Shape { rule: RULE, ..shape } })
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {

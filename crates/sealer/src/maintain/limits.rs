@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use chunk_store::{Error, Store};
 use serde::{Deserialize, Serialize};
+use versioned::Format;
 
 use crate::maintain::retention_clock::millis;
 use crate::plan::upkeep::{Expiry, Upkeep};
@@ -58,8 +59,8 @@ impl Limits {
         let Some(bytes) = store.place().get(LIMITS_FILE, LIMITS_FILE_BYTES_MAX)? else {
             return Ok(Limits::NONE);
         };
-        serde_json::from_slice(&bytes).map_err(|error| {
-            Error::damaged(LIMITS_FILE, format!("{error}; maintenance rewrites it at its next start"))
+        Error::skip_corrupt(LIMITS_FILE, Format::new("limits file", 1).decode(&bytes))?.ok_or_else(|| {
+            Error::damaged(LIMITS_FILE, "it is corrupt; maintenance rewrites it at its next start")
         })
     }
 

@@ -33,8 +33,8 @@ impl Loss {
     /// Examines a store, and changes nothing. Reads the newest 256 MiB in full, and the footer of every other file.
     ///
     /// # Errors
-    /// [`Error::Damaged`] if a later version has written the store, or if the only loss is a column list, which
-    /// [`accept_loss`] cannot drop; [`Error::Store`].
+    /// [`Error::Damaged`] if the only loss is a column list, which [`accept_loss`] cannot drop;
+    /// [`Error::NewerFormat`]; [`Error::Store`].
     pub fn of(store: &Store) -> Result<Loss, Error> {
         let mut chain = ManifestChain::of(store);
         match chain.refresh_whole() {
@@ -88,7 +88,7 @@ impl Loss {
             };
             unchecked_bytes -= chunk.bytes();
 
-            // A schema file that matches its digest is not lost. If it cannot be decoded, a later version wrote it.
+            // A schema file that matches its digest is not lost, even if it cannot be decoded.
             let mut has_intact_schema_file = false;
             let read_file =
                 |name: &str| store.read_file(chunk, name).inspect(|_| has_intact_schema_file = true);

@@ -9,6 +9,7 @@ use std::time::Duration;
 use chunk_store::{Error, Store};
 use host::{Clock, unix_ms};
 use serde::{Deserialize, Serialize};
+use versioned::Format;
 
 pub(crate) const FOLDER: &str = "upkeep";
 const CLOCK_FILE: &str = "upkeep/clock.json";
@@ -62,21 +63,21 @@ impl RetentionClock {
     ) -> Result<u64, Error> {
         let wall_ms = unix_ms(clock.wall());
         let now = clock.monotonic();
-        let stored_bytes = store.place().get(CLOCK_FILE, CLOCK_FILE_BYTES_MAX)?;
-        let steady_ms =
-            match stored_bytes.and_then(|bytes| serde_json::from_slice::<StoredClock>(&bytes).ok()) {
-                None => wall_ms,
-                Some(stored_clock) => {
-                    let limit_ms = match self.last {
-                        Some(last) => last.steady_ms.saturating_add(2 * millis(now.saturating_sub(last.at))),
-                        // A process that restarts repeatedly must not advance faster than one that keeps running.
-                        None => stored_clock.steady_ms.saturating_add(
-                            millis(downtime_max).min(wall_ms.saturating_sub(stored_clock.wall_ms) * 2),
-                        ),
-                    };
-                    wall_ms.min(limit_ms).max(stored_clock.steady_ms)
-                }
-            };
+        let stored_bytes = store.place().get(CLOCK_FILE, CLOCK_FILE_BYTES_MAX)?.unwrap_or_default();
+        let decoded = Format::new("clock file", 1).decode::<StoredClock>(&stored_bytes);
+        let steady_ms = match Error::skip_corrupt(CLOCK_FILE, decoded)? {
+            None => wall_ms,
+            Some(stored_clock) => {
+                let limit_ms = match self.last {
+                    Some(last) => last.steady_ms.saturating_add(2 * millis(now.saturating_sub(last.at))),
+                    // A process that restarts repeatedly must not advance faster than one that keeps running.
+                    None => stored_clock.steady_ms.saturating_add(
+                        millis(downtime_max).min(wall_ms.saturating_sub(stored_clock.wall_ms) * 2),
+                    ),
+                };
+                wall_ms.min(limit_ms).max(stored_clock.steady_ms)
+            }
+        };
 
         let json = serde_json::to_vec(&StoredClock { steady_ms, wall_ms }).expect("numbers become JSON");
         store.place().put(CLOCK_FILE, json.into())?;

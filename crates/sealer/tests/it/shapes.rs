@@ -348,6 +348,6 @@ fn a_chunk_with_the_schema_of_a_later_version_is_not_given_up() {
 
     let names = world.memory.names();
     let error = accept_loss(&world.memory.store(), &world.time.clock()).unwrap_err();
-    assert!(error.to_string().contains("schema inference rule 999"), "{error}");
+    assert!(matches!(error, Error::NewerFormat { .. }), "{error}");
     assert_eq!(world.memory.names(), names);
 }

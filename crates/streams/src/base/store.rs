@@ -10,6 +10,7 @@ use bytes::Bytes;
 use chunk_store::{Created, Store, checksum};
 use sealer::Error;
 use serde::{Deserialize, Serialize};
+use versioned::Format;
 
 use crate::base::segment::Segment;
 use crate::base::{Base, Manifest};
@@ -17,7 +18,7 @@ use crate::error::Damage;
 use crate::metadata::name::object_number;
 
 const FOLDER: &str = "bases";
-const VERSION: u32 = 1;
+const FORMAT: Format = Format::new("base manifest", 1);
 const MANIFEST_BYTES_MAX: u64 = 256 << 20;
 
 /// How often the current manifest is looked for, while later ones replace it.
@@ -46,20 +47,12 @@ pub(crate) fn latest(store: &Store) -> Result<Latest, Error> {
         };
         name = manifest_name(number);
         if let Some(bytes) = store.place().get(&name, MANIFEST_BYTES_MAX)? {
-            return Ok(Latest { number, manifest: decode(&name, &bytes)? });
+            let stored: Option<Versioned<Manifest>> =
+                Error::skip_corrupt(name, checksum::decode(FORMAT, &bytes))?;
+            return Ok(Latest { number, manifest: stored.map(|stored| stored.base) });
         }
     }
     Err(Error::damaged(name, "it is listed, but cannot be read"))
-}
-
-fn decode(name: &str, bytes: &[u8]) -> Result<Option<Manifest>, Error> {
-    let Ok(bytes) = checksum::strip(name, bytes) else { return Ok(None) };
-    match serde_json::from_slice::<Versioned<serde::de::IgnoredAny>>(&bytes) {
-        Ok(Versioned { version, .. }) if version > VERSION => {
-            Err(Error::damaged(name, format!("version {version} is not known")))
-        }
-        _ => Ok(serde_json::from_slice(&bytes).ok().map(|stored: Versioned<Manifest>| stored.base)),
-    }
 }
 
 /// Returns the damaged objects of the base in a table's store, if it has one. An owner may be running.
@@ -85,7 +78,7 @@ pub fn check_base(store: &Store) -> Result<Vec<Damage>, Error> {
 
 /// Writes a manifest, unless another server has taken its number.
 pub(crate) fn publish(store: &Store, number: u64, manifest: &Manifest) -> Result<Created, Error> {
-    let json = serde_json::to_vec(&Versioned { version: VERSION, base: manifest });
+    let json = serde_json::to_vec(&Versioned { version: FORMAT.newest, base: manifest });
     store
         .place()
         .put_new(&manifest_name(number), checksum::add(&json.expect("a manifest is serializable")).into())

@@ -138,7 +138,7 @@ pub enum Error {
     /// The data directory cannot be read or written.
     #[error("{0}")]
     Io(#[source] Arc<std::io::Error>),
-    /// The contents of the data directory are corrupt, incomplete, or from a newer version.
+    /// The contents of the data directory are corrupt or incomplete.
     #[error(transparent)]
     DataDir(MessageWithSource),
     /// The task that ran the call has panicked, or the process is shutting down.
@@ -167,6 +167,11 @@ impl Error {
 
     pub(crate) fn data_dir(message: String) -> Error {
         Error::DataDir(MessageWithSource::new(message))
+    }
+
+    /// Returns the error for a file of the data directory that cannot be decoded.
+    pub(crate) fn undecodable(path: &std::path::Path, error: versioned::DecodeError) -> Error {
+        sealer::Error::undecodable(path.display().to_string(), error).into()
     }
 
     /// Returns whether the file system takes the name of a consumer or a Kafka group for that of another one.

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use chunk_store::checksum;
 use serde::{Deserialize, Serialize};
+use versioned::Format;
 
 use crate::error::Error;
 use crate::journal::image::JournalPosition;
@@ -37,9 +38,7 @@ impl LocalHistory {
         if position == LocalPosition::EMPTY {
             return Ok(LocalHistory::default());
         }
-        let stored = dir.read(Path::new(FILE))?;
-        let decode = |bytes: Vec<u8>| serde_json::from_slice(&checksum::strip("", &bytes).ok()?).ok();
-        let history = match stored.and_then(decode) {
+        let history = match dir.read_intact(Format::new("lineage file", 1), Path::new(FILE))? {
             Some(history) => history,
             None => LocalHistory::from_claim(dir, position.end.claim, claims)?,
         };

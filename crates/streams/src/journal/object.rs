@@ -5,6 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use versioned::{DecodeError, Format};
 
 use crate::error::Error;
 use crate::journal::image::{Edit, Extent, ExtentState, Image, JournalPosition, ObjectId};
@@ -13,6 +14,7 @@ use crate::metadata::claim::JOURNAL_FOLDER;
 
 /// The first bytes of every journal object. The last character is the format version.
 pub(crate) const MAGIC: &[u8; 8] = b"LOGHJRN1";
+const FORMAT: Format = Format::new("journal", 1);
 
 /// The size limit of an extent: one byte range of a log data file, stored in a journal object.
 pub(crate) const EXTENT_BYTES_MAX: u64 = 16 << 20;
@@ -71,8 +73,7 @@ pub(crate) struct Checkpoint {
 
 /// Builds a journal object: the magic number, any number of extents (byte ranges of log data files), and a JSON footer.
 ///
-/// An *extension* is a second JSON value before the footer. Earlier versions reject unknown keys in the footer, but do
-/// not look at the extension, so they can take over from this version during a rolling update.
+/// An *extension* is a second JSON value before the footer. Objects of version 0.1.4 have none.
 #[derive(Debug)]
 pub(crate) struct ObjectBuilder(Vec<u8>);
 
@@ -90,7 +91,7 @@ impl Entry {
         builder.finish(self)
     }
 
-    pub(crate) fn decode(object: &[u8]) -> Result<Entry, String> {
+    pub(crate) fn decode(object: &[u8]) -> Result<Entry, DecodeError> {
         let (entry, rest) = decode_footer::<Entry>(object)?;
         Ok(Entry { previous_edits: decode_json(rest).ok().and_then(|(edits, _)| edits), ..entry })
     }
@@ -107,7 +108,7 @@ impl Checkpoint {
         builder.finish(self)
     }
 
-    pub(crate) fn decode(object: &[u8]) -> Result<Checkpoint, String> {
+    pub(crate) fn decode(object: &[u8]) -> Result<Checkpoint, DecodeError> {
         let (checkpoint, rest) = decode_footer::<Checkpoint>(object)?;
         let lineage = if rest.is_empty() { None } else { decode_json(rest)?.0 };
         Ok(Checkpoint { lineage, ..checkpoint })
@@ -257,8 +258,11 @@ fn compress(bytes: &[u8]) -> Option<Vec<u8>> {
 
 /// Verifies and decodes the JSON footer of a journal object. Also returns the bytes between the magic number and the
 /// footer. The log data among them has its own checksums, and is not verified here.
-fn decode_footer<T: DeserializeOwned>(object: &[u8]) -> Result<(T, &[u8]), String> {
-    decode_json(object.strip_prefix(MAGIC).ok_or("it is not in version 1 of the journal format")?)
+fn decode_footer<T: DeserializeOwned>(object: &[u8]) -> Result<(T, &[u8]), DecodeError> {
+    if let Some([digit @ b'1'..=b'9', ..]) = object.strip_prefix(b"LOGHJRN") {
+        FORMAT.ensure_not_newer(u32::from(digit - b'0'))?;
+    }
+    Ok(decode_json(object.strip_prefix(MAGIC).ok_or("it does not begin like a journal object")?)?)
 }
 
 /// Verifies and decodes the JSON at the end of `bytes`. Also returns the bytes before it.

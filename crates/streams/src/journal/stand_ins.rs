@@ -7,6 +7,7 @@ use std::path::Path;
 
 use chunk_store::checksum;
 use serde::{Deserialize, Serialize};
+use versioned::Format;
 
 use crate::error::Error;
 use crate::journal::image::{DataFile, Extent, ExtentState, Image, PlacedExtent};
@@ -28,8 +29,9 @@ impl StandIns {
     }
 
     fn read(dir: &StreamsDir, folder: &str) -> Result<StandIns, Error> {
-        let decode = |bytes: Vec<u8>| serde_json::from_slice(&checksum::strip("", &bytes).ok()?).ok();
-        Ok(dir.read(&Path::new(folder).join(FILE))?.and_then(decode).unwrap_or_default())
+        Ok(dir
+            .read_intact(Format::new("stand-in list", 1), &Path::new(folder).join(FILE))?
+            .unwrap_or_default())
     }
 }
 

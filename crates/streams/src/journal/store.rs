@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chunk_store::{Created, Place, Store};
+use versioned::DecodeError;
 
 use crate::error::Error;
 use crate::journal::image::{Extent, JournalPosition};
@@ -168,7 +169,7 @@ impl JournalStore {
     pub(super) fn get_entry(&self, position: JournalPosition) -> Result<(Entry, Bytes), Error> {
         let name = ObjectName::Entry(position);
         let bytes = self.get(name)?;
-        let entry = Entry::decode(&bytes).map_err(|reason| self.damage_error(name, &reason))?;
+        let entry = Entry::decode(&bytes).map_err(|error| self.decode_error(name, error))?;
         if entry.position() != position {
             return Err(self.damage_error(name, "it identifies itself as a different entry"));
         }
@@ -178,7 +179,7 @@ impl JournalStore {
     /// Downloads a checkpoint, its copy, or a handover.
     pub(super) fn get_checkpoint(&self, name: ObjectName) -> Result<Checkpoint, Error> {
         let checkpoint =
-            Checkpoint::decode(&self.get(name)?).map_err(|reason| self.damage_error(name, &reason))?;
+            Checkpoint::decode(&self.get(name)?).map_err(|error| self.decode_error(name, error))?;
         if name != ObjectName::Handover(checkpoint.claim) && name.position() != checkpoint.position() {
             return Err(self.damage_error(name, "it identifies itself as a different checkpoint"));
         }
@@ -193,6 +194,10 @@ impl JournalStore {
         let stored = self.request(|objects| objects.get_part(&path, extent.range_in_object()))?;
         let stored = stored.ok_or_else(|| self.damage_error(name, "it is missing"))?;
         decode_extent(extent, stored).ok_or_else(|| self.damage_error(name, "it does not match its checksum"))
+    }
+
+    fn decode_error(&self, name: ObjectName, error: DecodeError) -> Error {
+        sealer::Error::undecodable(name.path(self.namespace()), error).into()
     }
 
     fn damage_error(&self, name: ObjectName, reason: &str) -> Error {

@@ -2,6 +2,7 @@
 
 use chunk_store::{Created, Store};
 use serde::{Deserialize, Serialize};
+use versioned::Format;
 
 use crate::error::Error;
 use crate::metadata::name::object_number;
@@ -138,7 +139,9 @@ impl Claims {
     /// Returns `None` if the store has no object for this number.
     pub(crate) fn get(&self, number: u64) -> Result<Option<StoredClaim>, Error> {
         let claim = match self.store.place().get(&self.path(number), OBJECT_BYTES_MAX) {
-            Ok(Some(bytes)) => serde_json::from_slice(&bytes).ok(),
+            Ok(Some(bytes)) => {
+                sealer::Error::skip_corrupt(self.path(number), Format::new("claim", 1).decode(&bytes))?
+            }
             Ok(None) => return Ok(None),
             Err(sealer::Error::Damaged { .. }) => None,
             Err(error) => return Err(error.into()),

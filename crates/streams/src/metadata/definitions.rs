@@ -9,15 +9,16 @@ use std::path::Path;
 use chunk_store::{Created, Store, checksum};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use versioned::{DecodeError, Format};
 
 use crate::error::Damage;
 use crate::error::Error;
 use crate::metadata::dir::StreamsDir;
 use crate::metadata::name::object_number;
 use crate::metadata::store::MetadataStore;
-use crate::metadata::{MetadataDecodeError, Timestamped, take_newer};
+use crate::metadata::{Timestamped, take_newer};
 
-const VERSION: u32 = 1;
+const FORMAT: Format = Format::new("definitions file", 1);
 
 /// The folder in the data directory, and the one in the store. No namespace can have the latter's name.
 pub(crate) const DEFINITIONS: &str = "definitions";
@@ -86,25 +87,11 @@ pub fn check_definitions(store: &Store) -> Result<Vec<Damage>, Error> {
 
 impl Default for DefinitionFile {
     fn default() -> DefinitionFile {
-        DefinitionFile { version: VERSION, entries: BTreeMap::new() }
+        DefinitionFile { version: FORMAT.newest, entries: BTreeMap::new() }
     }
 }
 
 impl DefinitionFile {
-    fn decode(bytes: &[u8]) -> Result<DefinitionFile, MetadataDecodeError> {
-        #[derive(Deserialize)]
-        struct Version {
-            version: u32,
-        }
-        let bytes = checksum::strip("", bytes)
-            .map_err(|_| MetadataDecodeError::Damaged("it does not match its checksum".to_owned()))?;
-        let damaged = |error: serde_json::Error| MetadataDecodeError::Damaged(error.to_string());
-        match serde_json::from_slice(&bytes).map_err(damaged)? {
-            Version { version: VERSION } => serde_json::from_slice(&bytes).map_err(damaged),
-            Version { version } => Err(MetadataDecodeError::NewerVersion(version)),
-        }
-    }
-
     fn encode(&self) -> Vec<u8> {
         checksum::add(&serde_json::to_vec(self).expect("definitions are JSON"))
     }
@@ -150,14 +137,9 @@ impl StreamsDir {
     /// Returns the directory's definitions, or `None` if their file is damaged, so that only the store has them.
     pub(crate) fn definitions(&self) -> Result<Option<DefinitionFile>, Error> {
         let path = Path::new(DEFINITIONS).join(FILE);
-        match self.read(&path)?.map(|bytes| DefinitionFile::decode(&bytes)).transpose() {
-            Ok(file) => Ok(Some(file.unwrap_or_default())),
-            Err(MetadataDecodeError::Damaged(_)) => Ok(None),
-            Err(MetadataDecodeError::NewerVersion(version)) => Err(Error::data_dir(format!(
-                "{} has version {version}, which requires a newer Loghold",
-                self.root().join(path).display()
-            ))),
-        }
+        let Some(bytes) = self.read(&path)? else { return Ok(Some(DefinitionFile::default())) };
+        let name = self.root().join(path).display().to_string();
+        Ok(sealer::Error::skip_corrupt(name, checksum::decode(FORMAT, &bytes))?)
     }
 
     pub(crate) fn save_definitions(&self, file: &DefinitionFile) -> Result<(), Error> {
@@ -175,17 +157,13 @@ impl MetadataStore {
             let Some(bytes) = self.store.place().get(&name, 2 * BYTES_MAX as u64)? else {
                 return Err(Error::unavailable(format!("{name} was replaced while it was read")));
             };
-            match DefinitionFile::decode(&bytes) {
+            match checksum::decode(FORMAT, &bytes) {
                 Ok(file) => return Ok(StoredDefinitions { numbers: numbers.clone(), file, damaged }),
-                Err(MetadataDecodeError::Damaged(reason)) => {
+                Err(DecodeError::Corrupt(reason)) => {
                     damaged
                         .push(Damage { name, what: format!("its schemas and views are corrupt: {reason}") });
                 }
-                Err(MetadataDecodeError::NewerVersion(version)) => {
-                    return Err(
-                        sealer::Error::damaged(name, format!("version {version} is not known")).into()
-                    );
-                }
+                Err(newer) => return Err(sealer::Error::undecodable(name, newer).into()),
             }
         }
         Ok(StoredDefinitions { numbers, damaged, ..StoredDefinitions::default() })

@@ -10,6 +10,7 @@ use host::{Clock, DirLock, Disk, LockError, OwnNames, Space, if_exists, locked};
 use rtrans::TransId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use versioned::{DecodeError, Format};
 
 use crate::error::{Error, NotOwner};
 use crate::log::location::LogLocation;
@@ -17,7 +18,7 @@ use crate::metadata::diverged::split_name;
 use crate::metadata::identity::{IDENTITY, Identity};
 use crate::metadata::name::{folder_with_id, random_id, table_of};
 use crate::metadata::own_files::{LOG_FILES, SPILL_FILES, STREAM_FILES, foreign_in_stream};
-use crate::metadata::{MetadataDecodeError, StreamMetadata, ballast};
+use crate::metadata::{StreamMetadata, ballast};
 
 pub(crate) const STREAMS: &str = "streams";
 pub(crate) const REMOVED: &str = "removed";
@@ -274,17 +275,13 @@ impl StreamsDir {
         let full_path = self.root().join(path);
         match StreamMetadata::decode(&bytes) {
             Ok(metadata) => Ok(Some(metadata)),
-            Err(MetadataDecodeError::Damaged(reason)) => Err(MetadataLoadError {
+            Err(DecodeError::Corrupt(reason)) => Err(MetadataLoadError {
                 source: Error::data_dir(format!("{} is corrupt: {reason}", full_path.display())),
                 is_lost: true,
             }),
-            Err(MetadataDecodeError::NewerVersion(version)) => Err(MetadataLoadError {
-                source: Error::data_dir(format!(
-                    "{} has version {version}, which requires a newer Loghold",
-                    full_path.display()
-                )),
-                is_lost: false,
-            }),
+            Err(newer) => {
+                Err(MetadataLoadError { source: Error::undecodable(&full_path, newer), is_lost: false })
+            }
         }
     }
 
@@ -380,16 +377,28 @@ impl StreamsDir {
         )
     }
 
+    /// Reads a JSON file with a checksum. Returns `None` if it is missing or corrupt.
+    pub(crate) fn read_intact<T: DeserializeOwned>(
+        &self,
+        format: Format,
+        path: &Path,
+    ) -> Result<Option<T>, Error> {
+        let Some(bytes) = self.read(path)? else { return Ok(None) };
+        let name = self.root().join(path).display().to_string();
+        Ok(sealer::Error::skip_corrupt(name, checksum::decode(format, &bytes))?)
+    }
+
     pub(super) fn read_erasures<T: DeserializeOwned>(&self, path: &Path) -> Result<Option<Vec<T>>, Error> {
         let Some(bytes) = self.read(path)? else { return Ok(None) };
-        let damaged = |reason: &str| {
-            let advice = "remove that file, and request the unfinished erasures again";
-            Error::data_dir(format!("{} is corrupt: {reason}; {advice}", self.root().join(path).display()))
-        };
-        let bytes = checksum::strip("", &bytes).map_err(|_| damaged("it does not match its checksum"))?;
-        let (ErasuresFile::Keyed { requests } | ErasuresFile::Bare(requests)) =
-            serde_json::from_slice(&bytes).map_err(|error| damaged(&error.to_string()))?;
-        Ok(Some(requests))
+        let path = self.root().join(path);
+        match checksum::decode(Format::new("erasure list", 1), &bytes) {
+            Ok(ErasuresFile::Keyed { requests } | ErasuresFile::Bare(requests)) => Ok(Some(requests)),
+            Err(DecodeError::Corrupt(reason)) => {
+                let advice = "remove that file, and request the unfinished erasures again";
+                Err(Error::data_dir(format!("{} is corrupt: {reason}; {advice}", path.display())))
+            }
+            Err(newer) => Err(Error::undecodable(&path, newer)),
+        }
     }
 
     /// Writes a stream's pending erasure requests to `path`. The file has a checksum, because a damaged record id would

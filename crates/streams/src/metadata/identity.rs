@@ -5,6 +5,7 @@ use std::path::Path;
 use chunk_store::Store;
 use host::{Disk, if_exists};
 use serde::{Deserialize, Serialize};
+use versioned::{DecodeError, Format};
 
 use crate::error::Error;
 use crate::metadata::claim::{Claims, StoredClaim, namespaces};
@@ -14,9 +15,8 @@ pub(crate) const IDENTITY: &str = "loghold.json";
 /// The folder of the default store, inside the data directory.
 pub(crate) const STORE: &str = "store";
 
-/// Version 2 added stream ids and settings to the metadata, which an older version of Loghold would ignore. Version 3
-/// added the ids of the directory's claims.
-const VERSION: u32 = 3;
+/// Version 2 added stream ids and settings to the metadata. Version 3 added the ids of the directory's claims.
+const FORMAT: Format = Format::new("data directory", 3);
 
 /// How many of its claims a directory remembers. It recognizes a store that was restored to one of them.
 const CLAIM_IDS_MAX: usize = 256;
@@ -61,7 +61,7 @@ pub(crate) enum BackupState {
 
 impl Default for Identity {
     fn default() -> Identity {
-        Identity { version: VERSION, claiming: None, claim: None, claim_ids: Vec::new(), backup: None }
+        Identity { version: FORMAT.newest, claiming: None, claim: None, claim_ids: Vec::new(), backup: None }
     }
 }
 
@@ -78,27 +78,15 @@ impl Identity {
     }
 
     pub(crate) fn read_from_disk(disk: &Disk) -> Result<Option<Identity>, Error> {
-        #[derive(Deserialize)]
-        struct Version {
-            version: u32,
-        }
-
         let Some(file) = if_exists(disk.open_file(Path::new(IDENTITY)))? else { return Ok(None) };
         let bytes = file.read_all(BYTES_MAX)?;
         let dir = disk.root().display();
-        if let Ok(Version { version }) = serde_json::from_slice(&bytes)
-            && !(1..=VERSION).contains(&version)
-        {
-            return Err(Error::data_dir(format!(
-                "{dir} has version {version}, which requires a newer Loghold"
-            )));
-        }
-
-        match serde_json::from_slice(&bytes) {
+        match FORMAT.decode(&bytes) {
             Ok(Identity { backup: Some(BackupState::Unfinished), .. }) => Err(Error::data_dir(format!(
                 "{dir} is an incomplete backup: remove it, and create a new one"
             ))),
-            Ok(identity) => Ok(Some(Identity { version: VERSION, ..identity })),
+            Ok(identity) => Ok(Some(Identity { version: FORMAT.newest, ..identity })),
+            Err(newer @ DecodeError::Newer(_)) => Err(Error::undecodable(&disk.root().join(IDENTITY), newer)),
             Err(error) => {
                 if let Some(identity) = Identity::rebuild_from_store(disk)? {
                     return Ok(Some(identity));

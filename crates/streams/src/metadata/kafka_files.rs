@@ -11,6 +11,7 @@ use host::if_exists;
 use rtrans::Place;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use versioned::Format;
 
 use crate::error::Error;
 use crate::log::group_name::is_group_consumer;
@@ -37,8 +38,10 @@ impl StreamsDir {
     }
 
     pub(crate) fn offsets(&self, table: &str, consumer: &str) -> Result<Option<StoredOffsets>, Error> {
-        let bytes = self.read_checked(&stream_path(table, OFFSETS).join(format!("{consumer}.json")))?;
-        Ok(bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
+        let path = stream_path(table, OFFSETS).join(format!("{consumer}.json"));
+        self.disk().ensure_exact_name(&path)?;
+        // Its keys tell the first two versions apart.
+        self.read_intact(Format::new("group offsets file", 2), &path)
     }
 
     /// Saves a group's partition offsets. `None` deletes the file.
@@ -105,7 +108,7 @@ impl StreamsDir {
     fn read_checked(&self, path: &Path) -> io::Result<Option<Vec<u8>>> {
         self.disk().ensure_exact_name(path)?;
         let Some(bytes) = self.read(path)? else { return Ok(None) };
-        Ok(checksum::strip("", &bytes).ok().map(|payload| payload.to_vec()))
+        Ok(checksum::strip(&bytes).ok().map(|payload| payload.to_vec()))
     }
 
     fn put_checked(&self, folder: &Path, consumer: &str, bytes: Option<&[u8]>) -> io::Result<()> {

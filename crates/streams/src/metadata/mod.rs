@@ -30,13 +30,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use chunk_store::checksum;
 use sealer::Pin;
 use serde::{Deserialize, Serialize};
+use versioned::{DecodeError, Format};
 
 use crate::metadata::deletions::Deletions;
 use crate::metadata::name::{ensure_stream_name, folder_with_id, random_id, table_of};
 use crate::metadata::recovered::RecoveredRun;
 use crate::metadata::start_offsets::StartOffsets;
 
-const VERSION: u32 = 5;
+const FORMAT: Format = Format::new("stream metadata", 5);
 
 /// How many ids of earlier streams with the same name are kept. Beyond this limit, creation timestamps decide the
 /// order.
@@ -108,14 +109,6 @@ struct MetadataV1 {
     pins: Vec<Pin>,
 }
 
-/// Why stream metadata cannot be decoded.
-#[derive(Debug)]
-pub(crate) enum MetadataDecodeError {
-    Damaged(String),
-    /// A newer version of Loghold wrote the metadata, so it must not be overwritten.
-    NewerVersion(u32),
-}
-
 impl StreamMetadata {
     /// Returns the metadata of a new stream, with a random id.
     pub(crate) fn new(name: &str, now_ms: u64) -> StreamMetadata {
@@ -125,7 +118,7 @@ impl StreamMetadata {
     /// Returns metadata with only a name, as for a stream that an older version of Loghold created.
     pub(crate) fn with_name(name: &str) -> StreamMetadata {
         StreamMetadata {
-            version: VERSION,
+            version: FORMAT.newest,
             name: name.to_owned(),
             id: None,
             folder: None,
@@ -161,27 +154,17 @@ impl StreamMetadata {
         self.made_ms == 0
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Result<StreamMetadata, MetadataDecodeError> {
-        #[derive(Deserialize)]
-        struct Version {
-            version: Option<u32>,
-        }
-        let bytes = checksum::strip("", bytes)
-            .map_err(|_| MetadataDecodeError::Damaged("it does not match its checksum".to_owned()))?;
-        let damaged = |error: serde_json::Error| MetadataDecodeError::Damaged(error.to_string());
-        let mut metadata: StreamMetadata = match serde_json::from_slice(&bytes).map_err(damaged)? {
-            Version { version: Some(2..=VERSION) } => {
-                StreamMetadata { version: VERSION, ..serde_json::from_slice(&bytes).map_err(damaged)? }
-            }
-            Version { version: Some(newer) } => return Err(MetadataDecodeError::NewerVersion(newer)),
-            Version { version: None } => {
-                let MetadataV1 { name, pins } = serde_json::from_slice(&bytes).map_err(damaged)?;
-                let pins =
-                    (0..).zip(pins).map(|(at_ms, pin)| (pin.path(), Timestamped { at_ms, value: Some(pin) }));
-                StreamMetadata { pins: pins.collect(), ..StreamMetadata::with_name(&name) }
-            }
+    pub(crate) fn decode(bytes: &[u8]) -> Result<StreamMetadata, DecodeError> {
+        let bytes = checksum::strip(bytes)?;
+        let mut metadata = if FORMAT.version_of(&bytes)? > 1 {
+            StreamMetadata { version: FORMAT.newest, ..FORMAT.parse(&bytes)? }
+        } else {
+            let MetadataV1 { name, pins } = FORMAT.parse(&bytes)?;
+            let pins =
+                (0..).zip(pins).map(|(at_ms, pin)| (pin.path(), Timestamped { at_ms, value: Some(pin) }));
+            StreamMetadata { pins: pins.collect(), ..StreamMetadata::with_name(&name) }
         };
-        metadata.validate().map_err(MetadataDecodeError::Damaged)?;
+        metadata.validate()?;
         metadata.move_guesses_out_of_pins();
         Ok(metadata)
     }
@@ -388,10 +371,7 @@ mod tests {
                 "{folder}"
             );
         }
-        assert!(matches!(
-            StreamMetadata::decode(br#"{"version":6}"#),
-            Err(MetadataDecodeError::NewerVersion(6))
-        ));
+        assert!(matches!(StreamMetadata::decode(br#"{"version":6}"#), Err(DecodeError::Newer(_))));
     }
 
     #[test]

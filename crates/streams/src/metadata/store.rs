@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use chunk_store::{Created, Store};
 
 use crate::error::Error;
+use crate::metadata::StreamMetadata;
 use crate::metadata::name::{object_number, stem_of, table_of, table_of_folder};
 use crate::metadata::own_files::{TABLE_FILES, TABLE_FILES_BESIDE_METADATA};
-use crate::metadata::{MetadataDecodeError, StreamMetadata};
 
 /// The store's folder for stream metadata. No namespace can have this name.
 const METADATA_FOLDER: &str = "_streams";
@@ -73,16 +73,11 @@ impl MetadataStore {
             let Some(bytes) = self.store.place().get(&name, METADATA_BYTES_MAX)? else {
                 return Err(Error::unavailable(format!("{name} was replaced while it was read")));
             };
-            match StreamMetadata::decode(&bytes) {
-                Ok(metadata) if table_of(&metadata.name) == table => {
+            match sealer::Error::skip_corrupt(name, StreamMetadata::decode(&bytes))? {
+                Some(metadata) if table_of(&metadata.name) == table => {
                     return Ok(StoredMetadata { metadata: Some(metadata), ..stored });
                 }
-                Ok(_) | Err(MetadataDecodeError::Damaged(_)) => stored.is_damaged = true,
-                Err(MetadataDecodeError::NewerVersion(version)) => {
-                    return Err(
-                        sealer::Error::damaged(name, format!("version {version} is not known")).into()
-                    );
-                }
+                _ => stored.is_damaged = true,
             }
         }
         Ok(stored)

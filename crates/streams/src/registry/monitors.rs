@@ -257,7 +257,8 @@ impl Streams {
         match dataset {
             Ok(None) => Ok(()),
             // A damaged table may have rows too, so it must not be treated as empty.
-            Ok(Some(_)) | Err(Error::Tables(sealer::Error::Damaged { .. })) => {
+            Ok(Some(_))
+            | Err(Error::Tables(sealer::Error::Damaged { .. } | sealer::Error::NewerFormat { .. })) => {
                 let reason = format!(
                     "the store has its table, but the directory {} has no log for it{TAKE_OVER_HINT}",
                     node.config.dir.display()

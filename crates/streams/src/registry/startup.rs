@@ -216,7 +216,9 @@ impl Streams {
         tables.extend(local.keys().cloned());
         let tables: Vec<String> = tables.into_iter().filter(|table| !removed.contains(table)).collect();
         self.for_each_parallel(&tables, |table| match adopt_table(node, table, local.get(table)) {
-            Err(Error::Tables(error @ sealer::Error::Damaged { .. })) => {
+            Err(Error::Tables(
+                error @ (sealer::Error::Damaged { .. } | sealer::Error::NewerFormat { .. }),
+            )) => {
                 tracing::warn!(table, %error, "the name of its stream cannot be read");
                 Ok(())
             }
