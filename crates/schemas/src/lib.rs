@@ -31,6 +31,7 @@ mod registry;
 mod schema;
 mod source;
 
+pub use crate::avro::accept_any_avro_names;
 pub use crate::column::Column;
 pub use crate::frame::{Framed, Guid, Role, SchemaId};
 pub use crate::input::DecodeError;

@@ -80,6 +80,8 @@ const S3_STALL_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Runs `loghold serve` until it is stopped.
 pub fn run() -> CommandResult<Exit> {
+    // Before the first manifest list of Iceberg is read.
+    schemas::accept_any_avro_names();
     let runtime = server_runtime()?;
     let result = start(&runtime);
     // Shut the runtime down without waiting, which abandons in-flight requests to object stores.

@@ -142,3 +142,30 @@ fn the_metadata_of_another_program_stays() {
     wait_until("the table is deleted", || !server.exists(&format!("{TABLE}/manifests")));
     assert_eq!(server.read(&foreign), "{}");
 }
+
+#[test]
+fn a_corrupt_list_is_written_again() {
+    let mut server = start_with_table();
+    server.terminate();
+    let list = |server: &TestServer| {
+        let url = metadata(server)["snapshots"][0]["manifest-list"].as_str().unwrap().to_owned();
+        format!("{TABLE}/iceberg/records/metadata/{}", url.rsplit('/').next().unwrap())
+    };
+    let corrupt = list(&server);
+    server.write(&corrupt, "no Avro");
+    server.run(&format!("store iceberg {TABLE}"));
+    assert_ne!(list(&server), corrupt);
+    assert_eq!(history(&server), json!([["append", "1"]]));
+}
+
+#[test]
+fn reading_a_list_leaves_the_registry_lenient_about_names() {
+    let mut server = start_with_table();
+    server.seal_each("a", [2]);
+    server.kill();
+    server.restart("");
+    wait_until("the server has read the table's list", || history(&server).as_array().unwrap().len() == 2);
+
+    let schema = json!({"type": "record", "name": "Value", "namespace": "my-db.orders", "fields": []});
+    server.register("orders-value", &schema);
+}

@@ -30,14 +30,20 @@ pub(crate) struct Avro {
 /// Java's and Python's libraries accept names that the specification does not, such as Debezium's namespaces with hyphens.
 struct AnyName;
 
+/// Makes the Avro library accept the names that Java's does. The library fixes its rules at the first schema that it
+/// parses, so a process that also reads Avro files must call this first.
+pub fn accept_any_avro_names() {
+    static VALIDATORS: Once = Once::new();
+    VALIDATORS.call_once(|| {
+        drop(validator::set_schema_name_validator(Box::new(AnyName)));
+        drop(validator::set_schema_namespace_validator(Box::new(AnyName)));
+        drop(validator::set_record_field_name_validator(Box::new(AnyName)));
+    });
+}
+
 impl Avro {
     pub(crate) fn compile(source: &Source) -> Result<Avro, String> {
-        static VALIDATORS: Once = Once::new();
-        VALIDATORS.call_once(|| {
-            drop(validator::set_schema_name_validator(Box::new(AnyName)));
-            drop(validator::set_schema_namespace_validator(Box::new(AnyName)));
-            drop(validator::set_record_field_name_validator(Box::new(AnyName)));
-        });
+        accept_any_avro_names();
         // The library reads a list of schemas in random order, and only named ones. In one record, each sees all earlier ones.
         let mut fields = Vec::new();
         for text in source.imports.iter().map(|(_, text)| text).chain([&source.text]) {

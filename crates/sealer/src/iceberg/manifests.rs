@@ -5,6 +5,8 @@
 
 use std::collections::HashSet;
 
+use apache_avro::Reader;
+use apache_avro::types::Value;
 use blake3::Hasher;
 use bytes::Bytes;
 use chunk_store::{ColumnRange, FileEntry, Manifest};
@@ -109,7 +111,7 @@ impl ManifestWriter<'_> {
             ("format-version", "2"),
             ("content", "data"),
         ];
-        // The others are made for a waiting query, and stay on this machine.
+        // The manifests of a live table never leave this server's scratch space, and a query waits for them.
         let is_stored = provenance != Provenance::Inherited;
         let encode = if is_stored { AvroWriter::compressed_file } else { AvroWriter::file };
         EncodedManifest { digest, bytes: encode(entries, ENTRY_SCHEMA, &metadata, files).into(), files, rows }
@@ -255,6 +257,18 @@ pub(crate) fn manifest_list(
     list.file(LIST_SCHEMA, &metadata, manifests.len() as u64)
 }
 
+/// Returns the file names of the manifests in a manifest list, or `None` if it is corrupt.
+pub(crate) fn listed_manifests(list: &[u8]) -> Option<HashSet<String>> {
+    let name_of = |entry: Value| {
+        let Value::Record(fields) = entry else { return None };
+        let Some((_, Value::String(url))) = fields.iter().find(|(name, _)| name == "manifest_path") else {
+            return None;
+        };
+        url.rsplit('/').next().map(str::to_owned)
+    };
+    Reader::new(list).ok()?.map(|entry| name_of(entry.ok()?)).collect()
+}
+
 /// Encodes the empty manifest list of the placeholder snapshot, which stands for all earlier states of the table.
 ///
 /// Time travel is not supported, and `DuckDB` would show an empty table for an earlier time. So the list names a
@@ -310,3 +324,34 @@ const LIST_SCHEMA: &str = r#"{"type":"record","name":"manifest_file","fields":[
 {"name":"contains_nan","type":["null","boolean"],"default":null,"field-id":518},
 {"name":"lower_bound","type":["null","bytes"],"default":null,"field-id":510},
 {"name":"upper_bound","type":["null","bytes"],"default":null,"field-id":511}]}}]}]}"#;
+
+#[cfg(test)]
+mod tests {
+    use apache_avro::{Codec, DeflateSettings, Schema, Writer};
+
+    use super::*;
+
+    #[test]
+    fn a_list_names_its_manifests_also_if_it_is_compressed() {
+        let listed = |name: &str| ListedManifest {
+            url: format!("s3://bucket/m-0.avro/metadata/{name}"),
+            bytes: 1,
+            snapshot: 2,
+            sequence: 3,
+            sequence_min: 3,
+            is_added: true,
+            files: 1,
+            rows: 1,
+        };
+        let plain = manifest_list(&[listed("m-a.avro"), listed("m-b.avro")], 2, None, 3);
+        let schema = Schema::parse_str(LIST_SCHEMA).unwrap();
+        let codec = Codec::Deflate(DeflateSettings::default());
+        let mut writer = Writer::with_codec(&schema, Vec::new(), codec).unwrap();
+        writer.extend(Reader::new(&plain[..]).unwrap().map(Result::unwrap)).unwrap();
+
+        let expected = Some(HashSet::from(["m-a.avro".to_owned(), "m-b.avro".to_owned()]));
+        assert_eq!(listed_manifests(&writer.into_inner().unwrap()), expected);
+        assert_eq!(listed_manifests(&plain), expected);
+        assert_eq!(listed_manifests(&plain[..plain.len() - 20]), None);
+    }
+}

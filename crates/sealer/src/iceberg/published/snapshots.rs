@@ -10,7 +10,7 @@ use chunk_store::{Error, Manifest};
 use crate::iceberg::manifests::{
     ListedManifest, ManifestWriter, Provenance, manifest_list, sequence_of, snapshot_id,
 };
-use crate::iceberg::published::folder::{Folder, MANIFESTS};
+use crate::iceberg::published::folder::Folder;
 use crate::iceberg::published::metadata::{Snapshot, Totals};
 
 /// Up to this many sealed chunks at the end keep their own manifests, because compaction replaces them soon.
@@ -34,17 +34,9 @@ pub(super) struct SnapshotWriter<'a> {
 }
 
 impl StoredManifests {
-    pub(super) fn of_list(list: &[u8]) -> StoredManifests {
-        StoredManifests { known: HashMap::new(), listed: manifests_in(list).collect() }
+    pub(super) fn of_list(listed: HashSet<String>) -> StoredManifests {
+        StoredManifests { known: HashMap::new(), listed }
     }
-}
-
-/// Returns the names of the manifests in a list. It is not compressed, and has no other text.
-pub(super) fn manifests_in(list: &[u8]) -> impl Iterator<Item = String> {
-    list.split(|byte| *byte == b'/').filter_map(|part| {
-        let name = str::from_utf8(part.get(.."m-.avro".len() + 32)?).ok()?;
-        MANIFESTS.has_file(name).then(|| name.to_owned())
-    })
 }
 
 impl SnapshotWriter<'_> {

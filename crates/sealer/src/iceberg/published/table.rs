@@ -9,11 +9,11 @@ use chunk_store::{Error, Manifest, ManifestChain, Store};
 
 use crate::iceberg::dataset::Dataset;
 use crate::iceberg::footers::Footers;
-use crate::iceberg::manifests::{ManifestWriter, sequence_of, snapshot_id};
+use crate::iceberg::manifests::{ManifestWriter, listed_manifests, sequence_of, snapshot_id};
 use crate::iceberg::published::folder::{Folder, location_of, version_name};
 use crate::iceberg::published::history::{Change, History, Operation, Position};
 use crate::iceberg::published::metadata::{Snapshot, TableMetadata, Totals, summary};
-use crate::iceberg::published::snapshots::{SnapshotWriter, StoredManifests, manifests_in};
+use crate::iceberg::published::snapshots::{SnapshotWriter, StoredManifests};
 use crate::iceberg::schema::Schema;
 use crate::iceberg::table::uuid;
 
@@ -58,9 +58,9 @@ impl PublishedTable {
             .and_then(|current| current.manifest_list.strip_prefix(&files.url_of("")));
         let list = list.map(|name| files.get(name)).transpose()?.flatten();
         let names: HashSet<String> = files.names()?.into_iter().collect();
-        match list.filter(|list| manifests_in(list).all(|name| names.contains(&name))) {
-            Some(list) => manifests = StoredManifests::of_list(&list),
-            // The store was moved, or its Avro files were deleted.
+        match list.and_then(|list| listed_manifests(&list)).filter(|listed| listed.is_subset(&names)) {
+            Some(listed) => manifests = StoredManifests::of_list(listed),
+            // The store was moved, or its Avro files are lost or corrupt.
             None => metadata.snapshots.clear(),
         }
         Ok(Ok(PublishedTable {
@@ -270,7 +270,9 @@ impl PublishedTable {
         }
         for name in lists.iter().filter_map(|url| url.rsplit('/').next()) {
             unused.remove(name);
-            for manifest in manifests_in(&self.files.get(name)?.unwrap_or_default()) {
+            // No engine can read a snapshot whose list is lost or corrupt, so that needs no manifests.
+            let listed = self.files.get(name)?.and_then(|list| listed_manifests(&list));
+            for manifest in listed.unwrap_or_default() {
                 unused.remove(&manifest);
             }
         }
