@@ -192,7 +192,7 @@ def test_static_metadata_shows_widened_and_pinned_columns(shaped: Streaming) -> 
         for name in ("avro", "iceberg"):
             folder = __import__(f"duckdb_extension_{{name}}").__path__[0]
             connection.execute(f"LOAD '{{folder}}/extensions/v{{duckdb.__version__}}/{{name}}.duckdb_extension'")
-        url = "file://{shaped.store}/iceberg/t"
+        url = "file://{shaped.store}"
         tables = connection.sql(f"FROM iceberg_scan('{{url}}')").to_arrow_table(), StaticTable.from_metadata(url).scan().to_arrow()
         print(json.dumps([table.sort_by("_record").drop_columns({list(SYSTEM)}).to_pylist() for table in tables]))
     """

@@ -169,3 +169,18 @@ fn reading_a_list_leaves_the_registry_lenient_about_names() {
     let schema = json!({"type": "record", "name": "Value", "namespace": "my-db.orders", "fields": []});
     server.register("orders-value", &schema);
 }
+
+#[test]
+fn the_copies_of_earlier_versions_are_removed_and_the_table_stays_on() {
+    let mut server = start_with_table();
+    server.terminate();
+    let folder = format!("{TABLE}/iceberg/records/metadata");
+    server.write(&format!("{folder}/v1.metadata.json"), metadata(&server).to_string());
+    server.write(&format!("{folder}/version-hint.text"), "1");
+
+    server.restart(SEAL_AT_ONCE);
+    server.seal_each("a", [2]);
+    server.terminate();
+    assert!(!server.exists(&format!("{folder}/v1.metadata.json")));
+    assert_eq!(history(&server), json!([["append", "1"], ["append", "2"]]));
+}

@@ -55,7 +55,7 @@ impl GracePeriods {
         }
 
         // The publisher retries after a failure, which must not keep erased rows in their files.
-        let has_rewritten_metadata = self.publisher.publish_everywhere(chain, clock).unwrap_or(false);
+        let has_rewritten_metadata = self.publisher.publish(chain, clock).unwrap_or(false);
         let mut epoch_starts = VecDeque::new();
         // A server may restart more often than the grace period lasts, so the first call reads how old the recent
         // epochs already are. But if the Iceberg metadata was outdated until now, the grace period starts anew.

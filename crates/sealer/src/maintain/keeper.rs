@@ -238,7 +238,7 @@ impl Keeper {
     /// Those of [`Keeper::step`].
     pub fn publish_iceberg(&mut self) -> Result<(), Error> {
         self.with_fresh_chain(|keeper| {
-            keeper.grace_periods.publisher.publish_everywhere(&keeper.chain, &keeper.clock).map(drop)
+            keeper.grace_periods.publisher.publish(&keeper.chain, &keeper.clock).map(drop)
         })
     }
 

@@ -135,7 +135,7 @@ pub fn accept_loss(store: &Store, clock: &Clock) -> Result<Loss, Error> {
             // A torn table, in which no generation has all rows, gets no Iceberg metadata until its sealer has
             // repaired it. The keeper then writes the metadata.
             if !is_torn(&chain) {
-                Publisher::default().publish_everywhere(&chain, clock)?;
+                Publisher::default().publish(&chain, clock)?;
             }
             return Ok(loss);
         }

@@ -11,15 +11,18 @@ use crate::iceberg::published::metadata::TableMetadata;
 
 const HINT: &str = "version-hint.text";
 
+/// The hint in `iceberg/<table>` while the versions are in the store's own folder. An engine that looks there fails with
+/// this text in its message.
+const HINT_ELSEWHERE: &str = "-is-in-the-folder-above-iceberg";
+
 /// The size limit for a metadata file or a manifest list, which is enough for many schemas of a thousand columns.
 const BYTES_MAX: u64 = 64 << 20;
 
-/// The manifest lists of this version and of earlier ones. Other writers put a UUID into their names.
-pub(super) const LISTS: OwnNames = OwnNames(&["snap-#.avro", "snap-#-%.avro"]);
+/// The manifest lists of all versions. Other writers put a UUID into their names.
+const LISTS: OwnNames = OwnNames(&["snap-#.avro", "snap-#-%.avro"]);
 
 /// Likewise, all other Avro files.
-pub(super) const MANIFESTS: OwnNames =
-    OwnNames(&["m-%.avro", "m-%.#.avro", "earlier-states-are-not-kept.avro"]);
+const MANIFESTS: OwnNames = OwnNames(&["m-%.avro", "m-%.#.avro", "earlier-states-are-not-kept.avro"]);
 
 #[derive(Clone, Debug)]
 pub(super) struct Folder {
@@ -45,6 +48,10 @@ impl Folder {
 
     pub(super) fn of_table(store: &Store, table: &str) -> Folder {
         Folder { store: store.clone(), location: format!("iceberg/{table}/") }
+    }
+
+    pub(super) fn is_root(&self) -> bool {
+        self.location.is_empty()
     }
 
     pub(super) fn location(&self) -> String {
@@ -119,13 +126,24 @@ impl Folder {
         self.put(HINT, number.to_string().into())
     }
 
+    /// Leaves only a hint that keeps the table turned on. Up to version 0.1.7 the folder had copies of some versions,
+    /// from which an engine would read outdated rows for ever.
+    pub(super) fn remove_versions(&self) -> Result<(), Error> {
+        if self.hint()?.as_deref() != Some(HINT_ELSEWHERE) {
+            self.put(HINT, HINT_ELSEWHERE.into())?;
+        }
+        self.versions()?.into_iter().try_for_each(|number| self.remove(&version_name(number)))
+    }
+
     /// Writes the hint again, if it is missing from a table of Loghold's.
     pub(super) fn restore_hint(&self) -> Result<(), Error> {
         let names = self.names()?;
-        let is_lost = !names.iter().any(|name| name == HINT) && names.iter().any(|name| LISTS.has_file(name));
+        if names.iter().any(|name| name == HINT) || !names.iter().any(|name| LISTS.has_file(name)) {
+            return Ok(());
+        }
         match names.iter().filter_map(|name| version_of(name)).max() {
-            Some(number) if is_lost => self.set_hint(number),
-            _ => Ok(()),
+            Some(number) => self.set_hint(number),
+            None => self.put(HINT, HINT_ELSEWHERE.into()),
         }
     }
 
@@ -136,7 +154,9 @@ impl Folder {
         if !is_table || names.iter().any(|name| LISTS.has_file(name)) {
             return Ok(false);
         }
-        let Some((_, bytes)) = self.latest()? else { return Ok(true) };
+        let Some((_, bytes)) = self.latest()? else {
+            return Ok(self.hint()?.as_deref() != Some(HINT_ELSEWHERE));
+        };
         // A corrupt version is no JSON.
         Ok(serde_json::from_slice::<IgnoredAny>(&bytes).is_ok() && TableMetadata::decode(&bytes).is_none())
     }

@@ -156,14 +156,13 @@ impl TableMetadata {
         self.metadata_log.retain(|version| !is_deleted(&version.metadata_file));
     }
 
-    /// Returns the metadata for the folder below `location`, with the fields that follow from the others.
-    pub(super) fn encode(&self, location: &str) -> Vec<u8> {
+    /// Returns the metadata with the fields that follow from the others.
+    pub(super) fn encode(&self) -> Vec<u8> {
         let current = self.snapshots.last().map(|snapshot| snapshot.id);
         let entry =
             |snapshot: &Snapshot| json!({"snapshot-id": snapshot.id, "timestamp-ms": snapshot.timestamp_ms});
         let derived = json!({
             "format-version": 2,
-            "location": location,
             "default-spec-id": 0,
             "partition-specs": [{"spec-id": 0, "fields": []}],
             "last-partition-id": 999,

@@ -72,7 +72,7 @@ pub fn write_iceberg(store: &Store) -> Result<Vec<IcebergFiles>, Error> {
     sealed.look()?;
     let chain = sealed.chain.clone();
     let mut publisher = Publisher { is_forced: true, sealed: Some(sealed), ..Publisher::default() };
-    publisher.publish_everywhere(&chain, &Clock::system())?;
+    publisher.publish(&chain, &Clock::system())?;
     if let Some(location) = publisher.foreign.pop() {
         let what = format!("{location} is an Iceberg table that Loghold did not write: move it");
         return Err(Error::Store { what, is_transient: false });
@@ -181,13 +181,6 @@ impl Publisher {
         }
     }
 
-    /// Like [`Publisher::publish`], and also renews the copies in `iceberg/<table>`.
-    pub(crate) fn publish_everywhere(&mut self, chain: &ManifestChain, clock: &Clock) -> Result<bool, Error> {
-        let has_written = self.publish(chain, clock)?;
-        self.tables.iter().try_for_each(PublishedTable::complete)?;
-        Ok(has_written)
-    }
-
     /// Deletes the snapshots before the manifest `mark`, which begins an epoch whose obsolete files are to be deleted.
     pub(crate) fn expire(&mut self, chain: &ManifestChain, mark: u64, clock: &Clock) -> Result<(), Error> {
         // The store decides what is deleted, and not the cache.
@@ -247,7 +240,7 @@ impl Publisher {
                 has_written |= table.update(&sealed.chain, &dataset, unix_ms(clock.wall()))?;
             }
             if index >= known {
-                table.complete()?;
+                table.write_hints()?;
             }
         }
         Ok(has_written)

@@ -22,9 +22,8 @@ pub(super) struct PublishedTable {
     pub(super) name: String,
     /// The folder with the versions. That is the store's own if the table is its only one.
     pub(super) home: Folder,
-    /// `iceberg/<table>`, which has the Avro files. If it is not the home, it has copies of some versions.
+    /// `iceberg/<table>`, which has the Avro files.
     files: Folder,
-    has_copies: bool,
     /// The number of the last known version, or 0.
     pub(super) number: u64,
     /// That version, as far as the next one continues it.
@@ -45,8 +44,7 @@ impl PublishedTable {
             return Ok(Err(files.location()));
         }
         let root = Folder::at_root(store);
-        let has_copies = is_only_table && !root.is_foreign()?;
-        let home = if has_copies { root } else { files.clone() };
+        let home = if is_only_table && !root.is_foreign()? { root } else { files.clone() };
         let latest = home.latest()?;
         let mut metadata =
             latest.as_ref().and_then(|(_, bytes)| TableMetadata::decode(bytes)).unwrap_or_default();
@@ -67,7 +65,6 @@ impl PublishedTable {
             name: name.to_owned(),
             home,
             files,
-            has_copies,
             number: latest.map_or(0, |(number, _)| number),
             metadata,
             manifests,
@@ -197,7 +194,7 @@ impl PublishedTable {
         next.last_updated_ms = now_ms.max(newest_ms).max(next.last_updated_ms + 1);
         let number = self.number + 1;
         // Versions are deleted from the oldest on, so the number was free before only if the previous one still exists.
-        let is_committed = self.home.commit(number, next.encode(&self.home.location()).into())?;
+        let is_committed = self.home.commit(number, next.encode().into())?;
         let is_outdated =
             is_committed && self.number > 0 && self.home.get(&version_name(self.number))?.is_none();
         if is_outdated {
@@ -213,27 +210,12 @@ impl PublishedTable {
         self.home.set_hint(number)
     }
 
-    /// Repairs the hint after a crash or a delayed write, and copies the latest version to `iceberg/<table>`.
-    pub(super) fn complete(&self) -> Result<(), Error> {
+    /// Writes the hints of both folders. One may be outdated after a crash or a delayed write.
+    pub(super) fn write_hints(&self) -> Result<(), Error> {
         if self.home.hint()? != Some(self.number.to_string()) {
             self.home.set_hint(self.home.versions()?.pop().unwrap_or(self.number))?;
         }
-        if !self.has_copies {
-            return Ok(());
-        }
-
-        let mut copy = self.metadata.clone();
-        copy.forget_versions(|_| true);
-        let bytes = copy.encode(&self.files.location()).into();
-        let (mut number, latest) = self.files.latest()?.unwrap_or_default();
-        let is_newer = TableMetadata::decode(&latest).is_some_and(|latest| {
-            latest.last_updated_ms >= copy.last_updated_ms && latest.location == self.files.location()
-        });
-        if !is_newer {
-            number += 1;
-            self.files.commit(number, bytes)?;
-        }
-        if self.files.hint()? == Some(number.to_string()) { Ok(()) } else { self.files.set_hint(number) }
+        if self.home.is_root() { self.files.remove_versions() } else { Ok(()) }
     }
 
     /// Deletes what describes the chain before the manifest `mark`. That refers to obsolete files, and its bounds may have
@@ -247,12 +229,8 @@ impl PublishedTable {
         let urls: HashSet<String> = expired.iter().map(|name| self.home.url_of(name)).collect();
         next.forget_versions(|url| urls.contains(url));
         self.commit(next, now_ms)?;
-        self.complete()?;
 
         expired.iter().try_for_each(|name| self.home.remove(name))?;
-        if self.has_copies {
-            expired_versions(&self.files, mark)?.iter().try_for_each(|name| self.files.remove(name))?;
-        }
 
         // The files are listed first, so that each version which needs one of them is known below.
         let mut unused: HashSet<String> = self.files.settled_avro_files(&self.home)?.into_iter().collect();
