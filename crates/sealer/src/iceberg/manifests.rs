@@ -16,6 +16,7 @@ use crate::files::stored_shape::generation;
 use crate::iceberg::avro::AvroWriter;
 use crate::iceberg::dataset::Dataset;
 use crate::iceberg::footers::Footers;
+use crate::iceberg::metadata::Totals;
 use crate::iceberg::schema::Schema;
 use crate::inference::RECORD;
 
@@ -25,8 +26,7 @@ pub(crate) struct EncodedManifest {
     /// The result of [`ManifestWriter::digest`], which identifies the content.
     pub(crate) digest: String,
     pub(crate) bytes: Bytes,
-    pub(crate) files: u64,
-    pub(crate) rows: u64,
+    pub(super) totals: Totals,
 }
 
 /// What a manifest says about the snapshots that have added its files.
@@ -82,6 +82,13 @@ impl ManifestWriter<'_> {
         hasher.finalize().to_hex().chars().take(32).collect()
     }
 
+    /// Counts the table's non-empty files in these chunks.
+    pub(super) fn totals<'c>(&self, chunks: impl IntoIterator<Item = &'c Manifest>) -> Totals {
+        let files =
+            chunks.into_iter().filter_map(|chunk| chunk.files.get(self.file)).filter(|file| file.rows > 0);
+        files.map(|file| Totals { files: 1, rows: file.rows, bytes: file.bytes }).sum()
+    }
+
     /// Encodes the manifest that lists the table's non-empty files in these chunks.
     pub(crate) fn manifest(
         &self,
@@ -90,14 +97,11 @@ impl ManifestWriter<'_> {
         provenance: Provenance,
     ) -> EncodedManifest {
         let mut entries = AvroWriter::default();
-        let mut files = 0;
-        let mut rows = 0;
+        let totals = self.totals(chunks.iter().copied());
         for chunk in chunks {
             if let Some(entry) = chunk.files.get(self.file).filter(|entry| entry.rows > 0) {
                 write_provenance(&mut entries, chunk, provenance);
                 self.write_data_file(&mut entries, chunk, entry);
-                files += 1;
-                rows += entry.rows;
             }
         }
 
@@ -114,7 +118,11 @@ impl ManifestWriter<'_> {
         // The manifests of a live table never leave this server's scratch space, and a query waits for them.
         let is_stored = provenance != Provenance::Inherited;
         let encode = if is_stored { AvroWriter::compressed_file } else { AvroWriter::file };
-        EncodedManifest { digest, bytes: encode(entries, ENTRY_SCHEMA, &metadata, files).into(), files, rows }
+        EncodedManifest {
+            digest,
+            bytes: encode(entries, ENTRY_SCHEMA, &metadata, totals.files).into(),
+            totals,
+        }
     }
 
     /// Writes the `data_file` of an entry, in the field order of [`ENTRY_SCHEMA`].
@@ -170,6 +178,21 @@ impl ManifestWriter<'_> {
         });
         ranges.collect()
     }
+}
+
+/// So many of the newest chunks are in small groups, because seals and compactions change them often.
+const RECENT_CHUNKS: usize = 4096;
+
+/// Splits chunks into the groups that share a manifest: of 256 on average, and of 4,096 before the recent chunks. Their
+/// ids decide where a group ends, so a seal, a compaction or retention changes only the groups that it touches.
+pub(crate) fn groups<'a>(chunks: &'a [&'a Manifest]) -> impl Iterator<Item = &'a [&'a Manifest]> {
+    let ends_large_group = |chunk: &&Manifest| chunk.chunk.starts_with("000");
+    let settled = chunks.iter().take(chunks.len().saturating_sub(RECENT_CHUNKS));
+    let (large, small) = chunks
+        .split_at(settled.copied().rposition(|chunk| ends_large_group(&chunk)).map_or(0, |last| last + 1));
+    large
+        .split_inclusive(ends_large_group)
+        .chain(small.split_inclusive(|chunk| chunk.chunk.starts_with("00")))
 }
 
 /// The low bits of a stored snapshot's id, which follow from its chunks. After a restore, a sequence number may be used

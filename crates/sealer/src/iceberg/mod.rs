@@ -6,6 +6,7 @@ pub(crate) mod footers;
 pub(crate) mod large_integers;
 pub(crate) mod listing;
 pub(crate) mod manifests;
+pub(crate) mod metadata;
 pub(crate) mod published;
 pub(crate) mod schema;
 pub(crate) mod table;

@@ -11,43 +11,39 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::mem;
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
 use chunk_store::{Manifest, SharedChunk};
-use serde_json::{Value, json};
+use host::unix_ms;
+use serde_json::Value;
 
 use crate::files::field_ids::TableColumn;
 use crate::iceberg::dataset::Dataset;
 use crate::iceberg::footers::Footers;
 use crate::iceberg::manifests::{
-    EncodedManifest, ListedManifest, ManifestWriter, Provenance, manifest_list, placeholder_list,
+    EncodedManifest, ListedManifest, ManifestWriter, Provenance, groups, manifest_list, placeholder_list,
 };
+use crate::iceberg::metadata::{Operation, Snapshot, TableMetadata, Totals, summary};
 use crate::iceberg::schema::Schema;
-
-/// How many chunks share an Iceberg manifest: groups of 4,096 as far as possible, then groups of 256, then the rest.
-/// The manifest of a full group stays the same until some of its chunks are compacted.
-const LARGE_GROUP_CHUNKS: usize = 4_096;
-const SMALL_GROUP_CHUNKS: usize = 256;
 
 /// The table's `last-updated-ms`, fixed at 2010-01-01. `DuckDB` rejects a table that was updated after its
 /// transaction began.
-const LAST_UPDATED_MS: i64 = 1_262_304_000_000;
+const LAST_UPDATED_MS: u64 = 1_262_304_000_000;
 
 /// A snapshot is dated this much earlier than it was first seen. `DuckDB` reads each table as of the time at which
 /// its transaction began, by its own clock, and the catalog cannot tell that from a query for an earlier time.
-const BACKDATING_MS: i64 = 60_000;
+const BACKDATING_MS: u64 = 60_000;
 
 /// The id of a placeholder snapshot that stands for all earlier times, so that time travel fails. No real snapshot
 /// has this id.
-const PLACEHOLDER_SNAPSHOT_ID: i64 = 1;
+const PLACEHOLDER_SNAPSHOT_ID: u64 = 1;
 const PLACEHOLDER_LIST_NAME: &str = "earlier-states-are-not-kept.avro";
 
 /// The Iceberg metadata of a table at one snapshot.
 #[derive(Debug)]
 pub struct IcebergTable {
     /// The snapshot id, which is derived from the content.
-    pub snapshot: i64,
+    pub snapshot: u64,
     /// The number of its files.
     pub files: u64,
     /// The number of its rows.
@@ -80,9 +76,9 @@ pub struct IcebergManifests {
 /// The timestamp that was given to a snapshot, so that the same snapshot keeps it.
 #[derive(Clone, Copy, Debug)]
 struct SnapshotTime {
-    id: i64,
+    id: u64,
     /// When the snapshot was first seen, less [`BACKDATING_MS`], in milliseconds since the Unix epoch.
-    time_ms: i64,
+    time_ms: u64,
 }
 
 /// The inputs from which the cached manifests were generated.
@@ -101,8 +97,7 @@ struct Lineage<'a> {
     dir: String,
     schema: &'a Schema,
     listed: Vec<ListedManifest>,
-    snapshots: Vec<Value>,
-    last_id: Option<i64>,
+    metadata: TableMetadata,
     objects: Vec<(String, Bytes)>,
 }
 
@@ -121,13 +116,17 @@ impl Dataset {
         let (sealed, head) = manifests.encode(self, &file, location, columns, &schema);
 
         let dir = format!("iceberg/{table}/metadata");
+        let mut metadata = TableMetadata::default();
+        metadata.table_uuid = uuid(&format!("{location}/{table}"));
+        metadata.location = location.to_owned();
+        metadata.last_updated_ms = LAST_UPDATED_MS;
+        metadata.add_schema(&schema);
         let mut lineage = Lineage {
             location,
             dir: dir.clone(),
             schema: &schema,
             listed: Vec::new(),
-            snapshots: Vec::new(),
-            last_id: None,
+            metadata,
             objects: Vec::new(),
         };
         for (sequence, manifest) in (1..).zip(&sealed) {
@@ -137,10 +136,8 @@ impl Dataset {
         // The sequence number grows with each record and with each manifest of the store.
         let sequence = manifests.sequence_offset + self.sequence + self.last_record();
         let id = lineage.next_id(sequence, &head);
-        let seen_at = self.seen_at.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-        let seen_ms =
-            seen_at.and_then(|since_epoch| i64::try_from(since_epoch.as_millis()).ok()).unwrap_or(0);
-        let backdated_ms = (seen_ms - BACKDATING_MS).max(LAST_UPDATED_MS + 1);
+        let seen_ms = self.seen_at.map_or(0, unix_ms);
+        let backdated_ms = seen_ms.saturating_sub(BACKDATING_MS).max(LAST_UPDATED_MS + 1);
         let time_ms = match manifests.last_snapshot {
             // The same snapshot keeps its timestamp, unless the clock has been set back to before it.
             Some(last) if last.id == id && last.time_ms <= backdated_ms => last.time_ms,
@@ -149,9 +146,10 @@ impl Dataset {
         manifests.last_snapshot = Some(SnapshotTime { id, time_ms });
 
         let list_name = lineage.add(id, sequence, time_ms, &head);
-        let (files, rows) = lineage.totals();
-        let Lineage { snapshots, mut objects, .. } = lineage;
-        let metadata = metadata(table, location, &schema, snapshots, id, sequence);
+        let placeholder = lineage.placeholder();
+        let Lineage { metadata, mut objects, .. } = lineage;
+        let Totals { files, rows, .. } = metadata.totals();
+        let metadata = metadata.without_history(placeholder);
         let text = metadata.to_string();
         // ClickHouse needs a version that fits in 32 bits. The UUID keeps the names apart.
         let version = (sequence - manifests.sequence_offset) % (1 << 31);
@@ -164,59 +162,66 @@ impl Dataset {
 }
 
 impl Lineage<'_> {
-    /// Derives the id of the snapshot that would add `manifest`: a positive number above the placeholder's id.
-    fn next_id(&self, sequence: u64, manifest: &EncodedManifest) -> i64 {
-        let digest = blake3::hash(format!("{:?} {sequence} {}", self.last_id, manifest.digest).as_bytes());
-        let id = digest.as_bytes().first_chunk().map_or(0, |bytes| i64::from_le_bytes(*bytes) & i64::MAX);
+    fn last_id(&self) -> Option<u64> {
+        self.metadata.snapshots.last().map(|last| last.id)
+    }
+
+    /// Derives the id of the snapshot that would add `manifest`: a positive `long` above the placeholder's id.
+    fn next_id(&self, sequence: u64, manifest: &EncodedManifest) -> u64 {
+        let digest = blake3::hash(format!("{:?} {sequence} {}", self.last_id(), manifest.digest).as_bytes());
+        let id =
+            digest.as_bytes().first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes) & (u64::MAX >> 1));
         id.max(PLACEHOLDER_SNAPSHOT_ID + 1)
     }
 
     /// Adds a snapshot, and returns the name of its manifest list.
-    fn add(&mut self, id: i64, sequence: u64, time_ms: i64, manifest: &EncodedManifest) -> String {
-        let EncodedManifest { digest, bytes, files, rows } = manifest.clone();
-        if files > 0 {
+    fn add(&mut self, id: u64, sequence: u64, time_ms: u64, manifest: &EncodedManifest) -> String {
+        let EncodedManifest { digest, bytes, totals: added } = manifest.clone();
+        if added.files > 0 {
             let name = format!("{}/m-{digest}.{id}.avro", self.dir);
             self.listed.push(ListedManifest {
                 url: format!("{}/{name}", self.location),
                 bytes: bytes.len() as u64,
-                snapshot: id,
+                snapshot: id.cast_signed(),
                 sequence,
                 sequence_min: sequence,
                 is_added: true,
-                files,
-                rows,
+                files: added.files,
+                rows: added.rows,
             });
             self.objects.push((name, bytes));
         }
 
-        let parent = self.last_id.replace(id);
+        let parent = self.last_id();
         let list_name = format!("{}/snap-{id}.avro", self.dir);
-        self.objects.push((list_name.clone(), manifest_list(&self.listed, id, parent, sequence).into()));
-        let (total_files, total_rows) = self.totals();
-        let mut snapshot = json!({
-            "snapshot-id": id,
-            "sequence-number": sequence,
-            "timestamp-ms": time_ms,
-            "manifest-list": format!("{}/{list_name}", self.location),
-            "schema-id": self.schema.id,
-            "summary": {
-                "operation": "append",
-                "added-records": rows.to_string(),
-                "added-data-files": files.to_string(),
-                "total-records": total_rows.to_string(),
-                "total-data-files": total_files.to_string()
-            }
+        let list = manifest_list(&self.listed, id.cast_signed(), parent.map(u64::cast_signed), sequence);
+        self.objects.push((list_name.clone(), list.into()));
+
+        let before = self.metadata.totals();
+        self.metadata.last_sequence_number = sequence;
+        self.metadata.snapshots.push(Snapshot {
+            id,
+            parent,
+            sequence_number: sequence,
+            timestamp_ms: time_ms,
+            manifest_list: format!("{}/{list_name}", self.location),
+            schema_id: self.schema.id,
+            summary: summary(Operation::Append, before, added, [before, added].into_iter().sum()),
         });
-        if let (Some(fields), Some(parent)) = (snapshot.as_object_mut(), parent) {
-            fields.insert("parent-snapshot-id".to_owned(), parent.into());
-        }
-        self.snapshots.push(snapshot);
         list_name
     }
 
-    /// Returns the number of files and of rows in the last snapshot.
-    fn totals(&self) -> (u64, u64) {
-        self.listed.iter().fold((0, 0), |(files, rows), listed| (files + listed.files, rows + listed.rows))
+    /// For an earlier time, `DuckDB` would show an ancestor or an empty table. This snapshot's list makes it fail.
+    fn placeholder(&self) -> Snapshot {
+        Snapshot {
+            id: PLACEHOLDER_SNAPSHOT_ID,
+            parent: None,
+            sequence_number: 0,
+            timestamp_ms: 1,
+            manifest_list: format!("{}/{}/{PLACEHOLDER_LIST_NAME}", self.location, self.dir),
+            schema_id: self.schema.id,
+            summary: [("operation".to_owned(), "append".to_owned())].into(),
+        }
     }
 }
 
@@ -243,11 +248,7 @@ impl IcebergManifests {
                 mem::take(&mut self.sealed).into_iter().map(|manifest| (manifest.digest.clone(), manifest));
             let mut cache: HashMap<String, EncodedManifest> = cache.collect();
             let chunks: Vec<&Manifest> = dataset.sealed_manifests().collect();
-            let (in_large_groups, in_small_groups) =
-                chunks.split_at(chunks.len() / LARGE_GROUP_CHUNKS * LARGE_GROUP_CHUNKS);
-            for group in
-                in_large_groups.chunks(LARGE_GROUP_CHUNKS).chain(in_small_groups.chunks(SMALL_GROUP_CHUNKS))
-            {
+            for group in groups(&chunks) {
                 let digest = writer.digest(group);
                 self.sealed.push(
                     cache
@@ -260,51 +261,8 @@ impl IcebergManifests {
 
         let head: Vec<&Manifest> = dataset.head.iter().map(|part| &part.manifest).collect();
         let head = writer.manifest(&head, writer.digest(&head), Provenance::Inherited);
-        (self.sealed.iter().filter(|manifest| manifest.files > 0).cloned().collect(), head)
+        (self.sealed.iter().filter(|manifest| manifest.totals.files > 0).cloned().collect(), head)
     }
-}
-
-/// The last of `snapshots` is the current one, with this `id` and `sequence` number.
-fn metadata(
-    table: &str,
-    location: &str,
-    schema: &Schema,
-    mut snapshots: Vec<Value>,
-    id: i64,
-    sequence: u64,
-) -> Value {
-    snapshots.reverse();
-    // For an earlier time, DuckDB would show an ancestor or an empty table. This snapshot's list makes it fail.
-    snapshots.push(json!({
-        "snapshot-id": PLACEHOLDER_SNAPSHOT_ID,
-        "sequence-number": 0,
-        "timestamp-ms": 1,
-        "manifest-list": format!("{location}/iceberg/{table}/metadata/{PLACEHOLDER_LIST_NAME}"),
-        "schema-id": schema.id,
-        "summary": {"operation": "append"}
-    }));
-    json!({
-        "format-version": 2,
-        "table-uuid": uuid(&format!("{location}/{table}")),
-        "location": location,
-        "last-sequence-number": sequence,
-        "last-updated-ms": LAST_UPDATED_MS,
-        "last-column-id": schema.last_column,
-        "current-schema-id": schema.id,
-        "schemas": [schema.json],
-        "default-spec-id": 0,
-        "partition-specs": [{"spec-id": 0, "fields": []}],
-        "last-partition-id": 999,
-        "default-sort-order-id": 0,
-        "sort-orders": [{"order-id": 0, "fields": []}],
-        "properties": schema.name_mapping.as_ref().map_or(json!({}), |names| json!({"schema.name-mapping.default": names})),
-        "current-snapshot-id": id,
-        "snapshots": snapshots,
-        // Other engines use this log for time travel. It is empty, so that they fail too.
-        "snapshot-log": [],
-        "metadata-log": [],
-        "refs": {"main": {"snapshot-id": id, "type": "branch"}}
-    })
 }
 
 /// Returns the name under which all snapshots share an object. For a manifest, that is its name without the snapshot
@@ -331,6 +289,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use chunk_store::{FileEntry, FileKind};
+    use serde_json::json;
 
     use super::*;
     use crate::iceberg::dataset::PartFiles;
@@ -340,7 +299,7 @@ mod tests {
     /// Returns a dataset with chunks of ten blocks each.
     fn dataset(chunks: u64) -> Dataset {
         let chunk = |number: u64| Manifest {
-            chunk: format!("{number:064x}"),
+            chunk: blake3::hash(&number.to_le_bytes()).to_hex().to_string(),
             dataset: "trial".to_owned(),
             files: BTreeMap::from([(
                 "readings.parquet".to_owned(),
@@ -405,14 +364,20 @@ mod tests {
     }
 
     #[test]
-    fn a_new_chunk_leaves_the_blocks_before_it_as_they_were() {
+    fn a_seal_and_retention_each_change_one_manifest_of_a_few() {
         let mut cache = IcebergManifests::default();
-        let before = table(4_096 + 256 + 3, &mut cache);
-        let after = table(4_096 + 256 + 4, &mut cache);
-        assert_eq!(manifests(&before).len(), 3);
-        let stayed = manifests(&after).into_iter().filter(|name| manifests(&before).contains(name)).count();
-        assert_eq!(stayed, 2);
-        assert_ne!(before.snapshot, after.snapshot);
+        let mut contents = |dataset: Dataset| {
+            let table = dataset.iceberg("readings", LOCATION, &mut cache).expect("the table is there");
+            manifests(&table).into_iter().map(|name| shared_name(name).into_owned()).collect::<Vec<_>>()
+        };
+        let whole = dataset(30_000);
+        let before = contents(whole.clone());
+        assert!((8..60).contains(&before.len()), "{}", before.len());
+
+        let expired = Dataset { chunks: Arc::new(whole.chunks.iter().skip(1).cloned().collect()), ..whole };
+        for changed in [dataset(30_001), expired] {
+            assert_eq!(contents(changed).iter().filter(|name| !before.contains(name)).count(), 1);
+        }
     }
 
     #[test]

@@ -7,7 +7,7 @@ use host::OwnNames;
 use percent_encoding::percent_decode_str;
 use serde::de::IgnoredAny;
 
-use crate::iceberg::published::metadata::TableMetadata;
+use crate::iceberg::metadata::TableMetadata;
 
 const HINT: &str = "version-hint.text";
 

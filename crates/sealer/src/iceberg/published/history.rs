@@ -7,9 +7,15 @@ use std::collections::HashMap;
 
 use chunk_store::{Manifest, ManifestChain};
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use crate::files::stored_shape::generation;
 use crate::iceberg::dataset::Dataset;
+use crate::iceberg::metadata::{Operation, TableMetadata};
+
+/// The table property that has the [`Position`] as JSON. Metadata without it is another program's, or that of an
+/// earlier version.
+const POSITION: &str = "loghold.position";
 
 /// The state of the chain that a version of the table shows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,18 +29,6 @@ pub(super) struct Position {
     generation: Option<u32>,
     /// A digest of the live chunks.
     chunks: String,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Operation {
-    /// A chunk was sealed.
-    Append,
-    /// Chunks were compacted.
-    Replace,
-    /// Rows were erased, or rewritten for a pin. No earlier snapshot may stay.
-    Overwrite,
-    /// Chunks have expired, or were lost.
-    Delete,
 }
 
 /// One manifest of the chain.
@@ -58,6 +52,23 @@ pub(super) enum History<'a> {
     Unknown,
 }
 
+impl TableMetadata {
+    /// Returns `None` unless it has a [`Position`].
+    pub(super) fn decode(bytes: &[u8]) -> Option<TableMetadata> {
+        serde_json::from_slice::<TableMetadata>(bytes).ok().filter(|metadata| metadata.position().is_some())
+    }
+
+    pub(super) fn position(&self) -> Option<Position> {
+        serde_json::from_str(self.properties.get(POSITION)?).ok()
+    }
+
+    pub(super) fn set_position(&mut self, position: &Position) {
+        self.properties.insert(POSITION.to_owned(), json!(position).to_string());
+        // No engine may delete a file, even with credentials that allow it.
+        self.properties.insert("gc.enabled".to_owned(), "false".to_owned());
+    }
+}
+
 impl Position {
     pub(super) fn of(dataset: &Dataset, offset: u64) -> Position {
         Position {
@@ -66,17 +77,6 @@ impl Position {
             last_sealed: dataset.sealed,
             generation: dataset.sealed_manifests().next_back().and_then(generation),
             chunks: digest_of(dataset.sealed_manifests()),
-        }
-    }
-}
-
-impl Operation {
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Operation::Append => "append",
-            Operation::Replace => "replace",
-            Operation::Overwrite => "overwrite",
-            Operation::Delete => "delete",
         }
     }
 }

@@ -8,7 +8,6 @@
 
 mod folder;
 mod history;
-mod metadata;
 mod snapshots;
 mod table;
 

@@ -8,10 +8,10 @@ use std::collections::{HashMap, HashSet};
 use chunk_store::{Error, Manifest};
 
 use crate::iceberg::manifests::{
-    ListedManifest, ManifestWriter, Provenance, manifest_list, sequence_of, snapshot_id,
+    ListedManifest, ManifestWriter, Provenance, groups, manifest_list, sequence_of, snapshot_id,
 };
+use crate::iceberg::metadata::Snapshot;
 use crate::iceberg::published::folder::Folder;
-use crate::iceberg::published::metadata::{Snapshot, Totals};
 
 /// Up to this many sealed chunks at the end keep their own manifests, because compaction replaces them soon.
 const SINGLES_MAX: usize = 32;
@@ -40,15 +40,6 @@ impl StoredManifests {
 }
 
 impl SnapshotWriter<'_> {
-    pub(super) fn totals<'c>(&self, chunks: impl IntoIterator<Item = &'c Manifest>) -> Totals {
-        let files = chunks.into_iter().filter_map(|chunk| chunk.files.get(self.manifests.file));
-        files.filter(|file| file.rows > 0).fold(Totals::default(), |sum, file| Totals {
-            files: sum.files + 1,
-            rows: sum.rows + file.rows,
-            bytes: sum.bytes + file.bytes,
-        })
-    }
-
     /// Writes a snapshot that adds all its files. Returns the URL of its list.
     pub(super) fn write_whole(
         &mut self,
@@ -112,7 +103,7 @@ impl SnapshotWriter<'_> {
         let mut known = HashMap::new();
         let mut listed = Vec::new();
         for (chunks, provenance) in parts {
-            if self.totals(chunks.iter().copied()).files == 0 {
+            if self.manifests.totals(chunks.iter().copied()).files == 0 {
                 continue;
             }
             let key = self.key_of(chunks, provenance);
@@ -159,13 +150,8 @@ impl SnapshotWriter<'_> {
             sequence: sequence_of(snapshot),
             sequence_min: sequences().min().unwrap_or(0),
             is_added,
-            files: encoded.files,
-            rows: encoded.rows,
+            files: encoded.totals.files,
+            rows: encoded.totals.rows,
         })
     }
-}
-
-/// Splits chunks into groups of 256 on average. Their ids decide, so that retention changes only the first group.
-fn groups<'a>(chunks: &'a [&'a Manifest]) -> impl Iterator<Item = &'a [&'a Manifest]> {
-    chunks.split_inclusive(|chunk| chunk.chunk.starts_with("00"))
 }

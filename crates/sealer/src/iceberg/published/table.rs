@@ -10,9 +10,9 @@ use chunk_store::{Error, Manifest, ManifestChain, Store};
 use crate::iceberg::dataset::Dataset;
 use crate::iceberg::footers::Footers;
 use crate::iceberg::manifests::{ManifestWriter, listed_manifests, sequence_of, snapshot_id};
+use crate::iceberg::metadata::{Operation, Snapshot, TableMetadata, Totals, summary};
 use crate::iceberg::published::folder::{Folder, location_of, version_name};
-use crate::iceberg::published::history::{Change, History, Operation, Position};
-use crate::iceberg::published::metadata::{Snapshot, TableMetadata, Totals, summary};
+use crate::iceberg::published::history::{Change, History, Position};
 use crate::iceberg::published::snapshots::{SnapshotWriter, StoredManifests};
 use crate::iceberg::schema::Schema;
 use crate::iceberg::table::uuid;
@@ -161,7 +161,7 @@ impl PublishedTable {
             let id = snapshot_id(dataset.sequence - 1 + offset, dataset.sealed_manifests());
             let chunks: Vec<&Manifest> = dataset.sealed_manifests().collect();
             let list = writer.write_whole(id, draft.last_id, &chunks)?;
-            let totals = writer.totals(chunks);
+            let totals = writer.manifests.totals(chunks);
             draft.metadata.snapshots.clear();
             let operation = if is_rewritten { Operation::Overwrite } else { Operation::Append };
             draft.push(id, operation, [totals; 2], Some(list), now_ms);
@@ -183,7 +183,8 @@ impl PublishedTable {
             let list = is_kept
                 .then(|| writer.write_change(id, draft.last_id, &draft.metadata.snapshots, &chunks))
                 .transpose()?;
-            let totals = [writer.totals(change.chunk), writer.totals(chunks.iter().copied())];
+            let totals =
+                [writer.manifests.totals(change.chunk), writer.manifests.totals(chunks.iter().copied())];
             draft.push(id, change.operation, totals, list, time_of(change, chain, now_ms));
         }
         Ok(())

@@ -1,16 +1,11 @@
-//! `TableMetadata`: Iceberg's table metadata, as Loghold writes it into a store and reads it back. Pure.
+//! `TableMetadata`: Iceberg's table metadata, of both a live table and a table in the store. Pure.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::iceberg::published::history::{Operation, Position};
 use crate::iceberg::schema::Schema;
-
-/// The table property that has the [`Position`] as JSON. Metadata without it is another program's, or that of an
-/// earlier version.
-const POSITION: &str = "loghold.position";
 
 /// Each reader parses all snapshots.
 const SNAPSHOTS_MAX: usize = 2000;
@@ -28,7 +23,7 @@ pub(super) struct TableMetadata {
     last_column_id: u32,
     current_schema_id: u32,
     schemas: Vec<Value>,
-    properties: BTreeMap<String, String>,
+    pub(super) properties: BTreeMap<String, String>,
     /// Each is the parent of the next, and the last one is current.
     pub(super) snapshots: Vec<Snapshot>,
     metadata_log: Vec<LoggedVersion>,
@@ -55,12 +50,46 @@ struct LoggedVersion {
     metadata_file: String,
 }
 
+/// What a snapshot has done to its parent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Operation {
+    /// A chunk was sealed.
+    Append,
+    /// Chunks were compacted.
+    Replace,
+    /// Rows were erased, or rewritten for a pin. No earlier snapshot may stay.
+    Overwrite,
+    /// Chunks have expired, or were lost.
+    Delete,
+}
+
 /// A number of data files, with their rows and bytes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Totals {
     pub(super) files: u64,
     pub(super) rows: u64,
     pub(super) bytes: u64,
+}
+
+impl Operation {
+    fn name(self) -> &'static str {
+        match self {
+            Operation::Append => "append",
+            Operation::Replace => "replace",
+            Operation::Overwrite => "overwrite",
+            Operation::Delete => "delete",
+        }
+    }
+}
+
+impl std::iter::Sum for Totals {
+    fn sum<I: Iterator<Item = Totals>>(all: I) -> Totals {
+        all.fold(Totals::default(), |sum, next| Totals {
+            files: sum.files + next.files,
+            rows: sum.rows + next.rows,
+            bytes: sum.bytes + next.bytes,
+        })
+    }
 }
 
 impl Totals {
@@ -92,21 +121,6 @@ pub(super) fn summary(
 }
 
 impl TableMetadata {
-    /// Returns `None` unless it has a [`Position`].
-    pub(super) fn decode(bytes: &[u8]) -> Option<TableMetadata> {
-        serde_json::from_slice::<TableMetadata>(bytes).ok().filter(|metadata| metadata.position().is_some())
-    }
-
-    pub(super) fn position(&self) -> Option<Position> {
-        serde_json::from_str(self.properties.get(POSITION)?).ok()
-    }
-
-    pub(super) fn set_position(&mut self, position: &Position) {
-        self.properties.insert(POSITION.to_owned(), json!(position).to_string());
-        // No engine may delete a file, even with credentials that allow it.
-        self.properties.insert("gc.enabled".to_owned(), "false".to_owned());
-    }
-
     /// Returns the totals of the current snapshot.
     pub(super) fn totals(&self) -> Totals {
         let count = |key: &str| self.snapshots.last()?.summary.get(&format!("total-{key}"))?.parse().ok();
@@ -117,19 +131,25 @@ impl TableMetadata {
     /// Makes `schema` the current one. It gets the next id, unless it has the same fields, and returns with its id.
     pub(super) fn adopt_schema(&mut self, mut schema: Schema) -> Schema {
         let is_same = self.schemas.last().is_some_and(|last| last.get("fields") == schema.json.get("fields"));
-        self.current_schema_id += u32::from(!is_same && !self.schemas.is_empty());
-        schema.id = self.current_schema_id;
+        schema.id = self.current_schema_id + u32::from(!is_same && !self.schemas.is_empty());
         if let Some(id) = schema.json.get_mut("schema-id") {
             *id = schema.id.into();
         }
-        if !is_same {
-            self.schemas.push(schema.json.clone());
+        if is_same {
+            self.schemas.pop();
         }
+        self.add_schema(&schema);
+        schema
+    }
+
+    /// Makes `schema` the current one, with its own id.
+    pub(super) fn add_schema(&mut self, schema: &Schema) {
+        self.current_schema_id = schema.id;
+        self.schemas.push(schema.json.clone());
         self.last_column_id = self.last_column_id.max(schema.last_column);
         if let Some(names) = &schema.name_mapping {
             self.properties.insert("schema.name-mapping.default".to_owned(), names.clone());
         }
-        schema
     }
 
     /// Notes that the next version replaces this one, which is stored at `url`.
@@ -156,9 +176,24 @@ impl TableMetadata {
         self.metadata_log.retain(|version| !is_deleted(&version.metadata_file));
     }
 
-    /// Returns the metadata with the fields that follow from the others.
+    /// Returns the metadata of a table whose snapshots are all open to time travel.
     pub(super) fn encode(&self) -> Vec<u8> {
-        let current = self.snapshots.last().map(|snapshot| snapshot.id);
+        self.to_json(self.snapshots.last().map(|current| current.id), &self.snapshots)
+            .to_string()
+            .into_bytes()
+    }
+
+    /// Returns the metadata of a table on which time travel fails. Most engines look for an earlier time in the snapshot
+    /// log, which is empty. `DuckDB` looks among all snapshots, and finds `placeholder`.
+    pub(super) fn without_history(mut self, placeholder: Snapshot) -> Value {
+        let current = self.snapshots.last().map(|current| current.id);
+        self.snapshots.reverse();
+        self.snapshots.push(placeholder);
+        self.to_json(current, &[])
+    }
+
+    /// Adds the fields that are constant, or follow from the snapshots.
+    fn to_json(&self, current: Option<u64>, snapshot_log: &[Snapshot]) -> Value {
         let entry =
             |snapshot: &Snapshot| json!({"snapshot-id": snapshot.id, "timestamp-ms": snapshot.timestamp_ms});
         let derived = json!({
@@ -169,13 +204,13 @@ impl TableMetadata {
             "default-sort-order-id": 0,
             "sort-orders": [{"order-id": 0, "fields": []}],
             "current-snapshot-id": current,
-            "snapshot-log": self.snapshots.iter().map(entry).collect::<Value>(),
+            "snapshot-log": snapshot_log.iter().map(entry).collect::<Value>(),
             "refs": {"main": {"snapshot-id": current, "type": "branch"}}
         });
         let mut json = json!(self);
         if let (Value::Object(fields), Value::Object(derived)) = (&mut json, derived) {
             fields.extend(derived);
         }
-        json.to_string().into_bytes()
+        json
     }
 }
