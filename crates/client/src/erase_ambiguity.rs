@@ -3,61 +3,11 @@
 
 use api::reports::stream::ColumnReport;
 
-/// A lexical token of a SQL condition. Only the kinds that the ambiguity checks need are distinguished.
-#[derive(Debug, PartialEq, Eq)]
-enum Token<'a> {
-    /// A keyword, or an identifier without its quotes.
-    Word(&'a str),
-    /// A string literal.
-    Literal,
-    /// Whitespace, or a run of operator characters and punctuation.
-    Other(&'a str),
-}
+use crate::sql_tokens::{Kind, tokens};
 
-/// Splits `condition` into tokens, each with its source text. An unclosed quote extends to the end.
-fn tokenize(condition: &str) -> Vec<(Token<'_>, &str)> {
-    let is_word = |letter: char| letter.is_alphanumeric() || letter == '_';
-    let is_quote = |letter: char| letter == '\'' || letter == '"';
-    let mut tokens = Vec::new();
-    let mut rest = condition;
-    while let Some(first) = rest.chars().next() {
-        let len = if is_quote(first) {
-            quoted_len(rest, first)
-        } else {
-            let ends_run = |letter: char| {
-                is_quote(letter)
-                    || is_word(letter) != is_word(first)
-                    || letter.is_whitespace() != first.is_whitespace()
-            };
-            rest.find(ends_run).unwrap_or(rest.len())
-        };
-        let (text, after) = rest.split_at(len);
-        let token = match first {
-            '\'' => Token::Literal,
-            '"' => Token::Word(text.trim_matches('"')),
-            _ if is_word(first) => Token::Word(text),
-            _ => Token::Other(text),
-        };
-        tokens.push((token, text));
-        rest = after;
-    }
-    tokens
-}
-
-/// Returns the length of the quoted text at the start of `text`. A doubled quote does not close it.
-fn quoted_len(text: &str, quote: char) -> usize {
-    let mut letters = text.char_indices().skip(1).peekable();
-    while let Some((index, letter)) = letters.next() {
-        if letter == quote && letters.next_if(|(_, next)| *next == quote).is_none() {
-            return index + 1;
-        }
-    }
-    text.len()
-}
-
-fn words(condition: &str) -> Vec<&str> {
-    let tokens = tokenize(condition).into_iter();
-    tokens.filter_map(|(token, _)| if let Token::Word(word) = token { Some(word) } else { None }).collect()
+/// Returns the keywords and the identifiers, without their quotes.
+fn words(condition: &str) -> Vec<String> {
+    tokens(condition).filter_map(|token| token.name()).collect()
 }
 
 fn last_segment(path: &str) -> &str {
@@ -72,7 +22,7 @@ pub(crate) fn shadowed_column<'c>(condition: &str, columns: &'c [ColumnReport]) 
     columns.iter().filter(|column| column.is_renamed).find(|column| {
         let key = last_segment(&column.path);
         let names = || columns.iter().map(|other| last_segment(&other.name));
-        words.contains(&key)
+        words.iter().any(|word| word == key)
             && names().any(|name| name.eq_ignore_ascii_case(key))
             && names().all(|name| name != key)
     })
@@ -133,18 +83,21 @@ fn has_plain_path(column: &ColumnReport) -> bool {
 /// match, while Loghold and `DuckDB` 1 match the whole string.
 pub(crate) fn with_partial_matches(condition: &str) -> Option<String> {
     let mut rewritten = String::new();
+    let mut copied = 0;
     let mut follows_match = false;
-    for (token, text) in tokenize(condition) {
-        match token {
-            Token::Literal if follows_match => {
-                rewritten.extend(["('(?s:.*)(?:' || ", text, " || ')(?s:.*)')"]);
-            }
-            _ => rewritten.push_str(text),
+    for token in tokens(condition).filter(|token| token.kind != Kind::Comment) {
+        if follows_match && token.kind == Kind::String {
+            rewritten.extend([
+                &condition[copied..token.start],
+                "('(?s:.*)(?:' || ",
+                token.text,
+                " || ')(?s:.*)')",
+            ]);
+            copied = token.end();
         }
-        if !text.trim().is_empty() {
-            follows_match = matches!(token, Token::Other(operator) if operator.ends_with('~') && !operator.ends_with("~~"));
-        }
+        follows_match = token.text == "~" && !condition[..token.start].ends_with('~');
     }
+    rewritten.push_str(&condition[copied..]);
     (rewritten != condition).then_some(rewritten)
 }
 
@@ -155,10 +108,15 @@ mod tests {
     #[test]
     fn words_in_string_literals_are_not_identifiers() {
         assert_eq!(words(r#"a.b = 'it''s c' OR "d é">1"#), ["a", "b", "OR", "d é", "1"]);
+        assert_eq!(words("a = $$_rest$$ /* it's _rest */ OR `b`"), ["a", "OR", "b"]);
     }
 
     #[test]
     fn only_the_patterns_of_the_regex_operators_are_widened() {
+        assert_eq!(
+            with_partial_matches("s ~ /* ' */ $$a$$ --").unwrap(),
+            "s ~ /* ' */ ('(?s:.*)(?:' || $$a$$ || ')(?s:.*)') --"
+        );
         assert_eq!(with_partial_matches("s ~~ 'a' AND t = '~' AND u ~* 'b'"), None);
         assert_eq!(with_partial_matches("f(s)!~ 'a'").unwrap(), "f(s)!~ ('(?s:.*)(?:' || 'a' || ')(?s:.*)')");
     }

@@ -31,6 +31,7 @@ mod sender;
 mod set;
 mod show;
 pub mod sql;
+mod sql_tokens;
 pub mod tail;
 pub mod view;
 

@@ -2,7 +2,7 @@
 
 use super::names::{INFIX_KEYWORDS, PREFIX_KEYWORDS, STATEMENT_KEYWORDS, is_keyword, quote, quote_if_needed};
 use super::schema::{Column, Schema};
-use super::tokens::{Kind, Token, tokens};
+use crate::sql_tokens::{Kind, Token, tokens};
 
 /// The words after which a table follows. `d` and `schema` are the commands `\d` and `.schema`.
 const BEFORE_TABLE: [&str; 5] = ["FROM", "JOIN", "DESCRIBE", "d", "schema"];

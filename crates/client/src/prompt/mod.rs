@@ -7,7 +7,6 @@ mod names;
 mod plain;
 mod schema;
 mod statements;
-mod tokens;
 
 use std::io::{IsTerminal, stdout};
 

@@ -1,6 +1,6 @@
 //! Splits the input of the prompt into SQL statements and commands.
 
-use super::tokens::{Kind, next_token};
+use crate::sql_tokens::{Kind, next_token};
 
 /// The commands that have no `.` or `\` before them.
 const BARE_COMMANDS: [&str; 3] = ["exit", "quit", "help"];

@@ -2,7 +2,7 @@
 //! server's parser, in which block comments do not nest.
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     /// A keyword, a number, a parameter, or a name without quotes.
     Word,
     QuotedName,
@@ -13,27 +13,27 @@ pub(super) enum Kind {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Token<'a> {
-    pub(super) kind: Kind,
-    pub(super) text: &'a str,
+pub(crate) struct Token<'a> {
+    pub(crate) kind: Kind,
+    pub(crate) text: &'a str,
     /// The byte offset in the input.
-    pub(super) start: usize,
+    pub(crate) start: usize,
     /// Whether the input ends before the closing quote, the `*/` or the line break.
-    pub(super) is_open: bool,
+    pub(crate) is_open: bool,
 }
 
 impl Token<'_> {
-    pub(super) fn end(&self) -> usize {
+    pub(crate) fn end(&self) -> usize {
         self.start + self.text.len()
     }
 
     /// Returns whether this is one of the given keywords or symbols.
-    pub(super) fn is_any(&self, texts: &[&str]) -> bool {
+    pub(crate) fn is_any(&self, texts: &[&str]) -> bool {
         texts.iter().any(|text| self.text.eq_ignore_ascii_case(text))
     }
 
     /// Returns a word, or a quoted name without its quotes.
-    pub(super) fn name(&self) -> Option<String> {
+    pub(crate) fn name(&self) -> Option<String> {
         match self.kind {
             Kind::Word => Some(self.text.to_owned()),
             Kind::QuotedName => {
@@ -47,7 +47,7 @@ impl Token<'_> {
 }
 
 /// Returns the first token that begins at the byte offset `from` or later.
-pub(super) fn next_token(sql: &str, from: usize) -> Option<Token<'_>> {
+pub(crate) fn next_token(sql: &str, from: usize) -> Option<Token<'_>> {
     let rest = sql.get(from..)?.trim_start();
     let first = rest.chars().next()?;
     let until = |opening: &str, closing: &str| {
@@ -69,7 +69,7 @@ pub(super) fn next_token(sql: &str, from: usize) -> Option<Token<'_>> {
     Some(Token { kind, text, start: sql.len() - rest.len(), is_open: length.is_none() })
 }
 
-pub(super) fn tokens(sql: &str) -> impl Iterator<Item = Token<'_>> {
+pub(crate) fn tokens(sql: &str) -> impl Iterator<Item = Token<'_>> {
     std::iter::successors(next_token(sql, 0), |token| next_token(sql, token.end()))
 }
 
