@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 
 use cli::args::stream::DEFAULT_SERVER;
-use cli::text::shell::quote;
+use quantity::shell_word;
 use url::Url;
 
 /// A longer command, as from a pattern that matched thousands of files, would push the error off the screen.
@@ -25,7 +25,7 @@ pub(crate) fn resume_hint(mut words: Vec<OsString>, server: &Url, reads_stdin: b
         added.push("--resume".into());
     }
     words.splice(options_end..options_end, added);
-    let command = words.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" ");
+    let command = words.iter().map(shell_word).collect::<Vec<_>>().join(" ");
     if command.len() > COMMAND_BYTES_MAX {
         "to continue, run the same command with --resume".to_owned()
     } else if reads_stdin {

@@ -1,9 +1,15 @@
-//! Parses and formats human-readable sizes, rates and durations.
+//! Parses and formats human-readable sizes, rates and durations, and prints decimals and shell words.
 //!
 //! A size without a unit is in bytes, and a duration without a unit in seconds.
 
+mod decimal;
+mod shell;
+
 use std::fmt::Display;
 use std::time::Duration;
+
+pub use crate::decimal::{TrailingZeros, show_decimal, write_decimal};
+pub use crate::shell::shell_word;
 
 /// The size units. The first four are used for output. A single letter means a power of 1,024, as in most download
 /// tools.
@@ -140,13 +146,6 @@ fn parse_scaled(digits: &str, scale: u64) -> Result<u64, String> {
 /// Converts a duration to milliseconds for machine-readable reports. Saturates on overflow.
 pub fn milliseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
-
-/// Quotes a word for a POSIX shell, unless it needs no quotes.
-pub fn shell_word(word: &str) -> String {
-    let is_plain =
-        !word.is_empty() && word.chars().all(|ch| ch.is_ascii_alphanumeric() || "._-:/".contains(ch));
-    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! `Output`: writes JSON up to a limit, with the spellings that a table reads exactly.
 
+use core::fmt::NumBuffer;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
@@ -7,6 +8,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use chrono::{DateTime, Datelike, NaiveDate, Timelike};
 use num_bigint::BigInt;
+use quantity::{TrailingZeros, write_decimal};
 use serde_json::value::RawValue;
 
 use crate::frame::Role;
@@ -132,8 +134,13 @@ impl<'o> Output<'o> {
     }
 
     #[inline]
-    pub(crate) fn integer(&mut self, value: impl itoa::Integer) {
-        self.raw(itoa::Buffer::new().format(value).as_bytes());
+    pub(crate) fn integer(&mut self, value: impl Into<i64>) {
+        self.raw(value.into().format_into(&mut NumBuffer::new()).as_bytes());
+    }
+
+    #[inline]
+    pub(crate) fn unsigned(&mut self, value: u64) {
+        self.raw(value.format_into(&mut NumBuffer::new()).as_bytes());
     }
 
     /// JSON has no number for NaN and the infinities. As strings they are kept in `_rest`, and counted.
@@ -176,34 +183,19 @@ impl<'o> Output<'o> {
             return Err(DecodeError::Invalid("a decimal has too many digits"));
         }
 
-        let mut buffer = itoa::Buffer::new();
+        let mut buffer = NumBuffer::new();
         let large;
         let text = if unscaled.len() <= size_of::<i128>() {
             let sign = -i128::from(unscaled.first().is_some_and(|first| *first >= 0x80));
-            buffer.format(unscaled.iter().fold(sign, |value, byte| value << 8 | i128::from(*byte)))
+            unscaled.iter().fold(sign, |value, byte| value << 8 | i128::from(*byte)).format_into(&mut buffer)
         } else {
             large = BigInt::from_signed_bytes_be(unscaled).to_string();
             &large
         };
 
-        let (sign, digits) = text.split_at(usize::from(text.starts_with('-')));
-        let zeros = usize::try_from(scale.unsigned_abs()).unwrap_or(0);
-        self.ensure_space(text.len() + zeros)?;
-        self.raw(sign.as_bytes());
-        if scale <= 0 || digits == "0" {
-            self.raw(digits.as_bytes());
-            self.bytes.extend(std::iter::repeat_n(b'0', if digits == "0" { 0 } else { zeros }));
-            return Ok(());
-        }
-
-        let (whole, fraction) = digits.split_at(digits.len().saturating_sub(zeros));
-        self.raw(if whole.is_empty() { b"0" } else { whole.as_bytes() });
-        let significant = fraction.trim_end_matches('0');
-        if !significant.is_empty() {
-            self.bytes.push(b'.');
-            self.bytes.extend(std::iter::repeat_n(b'0', zeros - fraction.len()));
-            self.raw(significant.as_bytes());
-        }
+        let scale = isize::try_from(scale).expect("it is at most SCALE_MAX");
+        self.ensure_space(text.len() + scale.unsigned_abs())?;
+        write_decimal(text, scale, TrailingZeros::Trim, self.bytes);
         Ok(())
     }
 

@@ -31,11 +31,11 @@ const CRATES: &[Crate] = &[
     Crate { name: "kafka-wire", uses: &[], uses_in_tests: &[] },
     Crate { name: "text-fields", uses: &[], uses_in_tests: &[] },
     Crate { name: "ngram-filter", uses: &[], uses_in_tests: &[] },
-    Crate { name: "schemas", uses: &[], uses_in_tests: &[] },
+    Crate { name: "schemas", uses: &["quantity"], uses_in_tests: &[] },
     Crate { name: "otlp", uses: &["intake"], uses_in_tests: &[] },
     Crate { name: "query-wire", uses: &[], uses_in_tests: &[] },
     Crate { name: "postgres-wire", uses: &["query-wire"], uses_in_tests: &[] },
-    Crate { name: "engine-rows", uses: &["query-wire"], uses_in_tests: &["host"] },
+    Crate { name: "engine-rows", uses: &["query-wire", "quantity"], uses_in_tests: &["host"] },
     Crate {
         name: "engine",
         uses: &["engine-rows", "host", "ngram-filter", "query-wire"],

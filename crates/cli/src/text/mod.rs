@@ -6,6 +6,5 @@ pub mod id_prefix;
 pub(crate) mod mirror;
 pub mod peer_id;
 pub mod record_range;
-pub mod shell;
 pub mod sql;
 pub mod timestamp;

@@ -106,7 +106,7 @@ impl LoadOptions {
         let path = path.to_string_lossy();
         let dashes =
             if self.stream.starts_with('-') || (path.starts_with('-') && path != "-") { "-- " } else { "" };
-        format!("{dashes}{} {}", shell_word(&self.stream), shell_word(&path))
+        format!("{dashes}{} {}", shell_word(&self.stream), shell_word(&*path))
     }
 
     /// Returns the format of a file, as far as the options and its name tell.

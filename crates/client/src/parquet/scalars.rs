@@ -1,5 +1,6 @@
 //! Parquet's scalar types: the column type that each gets, and its values as JSON.
 
+use core::fmt::NumBuffer;
 use std::fmt::{Arguments, Write};
 
 use arrow_array::Array;
@@ -10,6 +11,7 @@ use arrow_schema::{DataType, TimeUnit as ArrowUnit};
 use chrono::{DateTime, Datelike};
 use parquet::basic::{ConvertedType, LogicalType, TimeUnit, Type as PhysicalType};
 use parquet::schema::types::ColumnDescriptor;
+use quantity::{TrailingZeros, show_decimal};
 use sealer::{Envelope, Kind};
 use serde::de::IgnoredAny;
 
@@ -182,7 +184,7 @@ impl Scalar {
     pub(super) fn write(self, value: Value<'_>, out: &mut String) -> Result<Option<Caveat>, &'static str> {
         match (self, value) {
             (Scalar::Bool, Value::Bool(value)) => push(out, format_args!("{value}")),
-            (Scalar::Signed, Value::Integer(value)) => out.push_str(itoa::Buffer::new().format(value)),
+            (Scalar::Signed, Value::Integer(value)) => out.push_str(value.format_into(&mut NumBuffer::new())),
             (Scalar::Duration { digits, shown_digits }, Value::Integer(units)) => {
                 write_duration(units, digits, shown_digits, out)?;
             }
@@ -295,14 +297,12 @@ fn write_decimal(value: Value<'_>, precision: u32, scale: u32, out: &mut String)
         _ => return Err(INVALID),
     };
     let text = units.to_i128().map_or_else(|| units.to_string(), |units| units.to_string());
-    let (sign, digits) = text.strip_prefix('-').map_or(("", text.as_str()), |digits| ("-", digits));
-    if digits.len() > precision as usize {
+    if text.trim_start_matches('-').len() > precision as usize {
         return Err("a decimal with more digits than its type");
     }
-    let digits = format!("{digits:0>width$}", width = scale as usize + 1);
-    let (whole, fraction) = digits.split_at(digits.len() - scale as usize);
+    let number = show_decimal(&text, (scale as usize).cast_signed(), TrailingZeros::Keep);
     let quote = if precision > DECIMAL_DIGITS_MAX.into() { "\"" } else { "" };
-    out.extend([quote, sign, whole, if scale == 0 { "" } else { "." }, fraction, quote]);
+    out.extend([quote, &number, quote]);
     Ok(())
 }
 

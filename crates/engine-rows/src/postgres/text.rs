@@ -1,10 +1,12 @@
 //! The text format of each type, as `PostgreSQL` 15 prints it with its default settings.
 
+use core::fmt::NumBuffer;
 use std::fmt::{Display, LowerExp};
 use std::io::Write;
 
 use datafusion::arrow::array::{Array, ArrayRef, StringArray, StringBuilder};
 use datafusion::error::Result;
+use quantity::{TrailingZeros, write_decimal};
 
 use crate::json;
 use crate::postgres::column::{Column, Values, at, element_rows};
@@ -58,15 +60,18 @@ pub(super) fn write_text(column: &Column, row: usize, out: &mut Vec<u8>) {
         Values::Float8(values) if is_numeric => write_without_exponent(at(values, row), out),
         Values::Float4(values) => write_float4(at(values, row), out),
         Values::Float8(values) => write_float8(at(values, row), out),
-        Values::Decimal(values, scale) => write_decimal(at(values, row), *scale, out),
+        Values::Decimal(values, scale) => {
+            write_decimal(
+                at(values, row).format_into(&mut NumBuffer::new()),
+                (*scale).into(),
+                TrailingZeros::Keep,
+                out,
+            );
+        }
         Values::WideDecimal(values, scale) => {
-            match at(values, row).to_i128() {
-                Some(unscaled) => write_decimal(unscaled, *scale, out),
-                None => write_decimal(at(values, row), *scale, out),
-            }
-            if *scale > 0 {
-                trim_fraction(out);
-            }
+            let unscaled = at(values, row);
+            let text = unscaled.to_i128().map_or_else(|| unscaled.to_string(), |narrow| narrow.to_string());
+            write_decimal(&text, (*scale).into(), TrailingZeros::Trim, out);
         }
         Values::Text(values) => out.extend_from_slice(values.value(row).as_bytes()),
         Values::Bytes(values) if column.pg_type == PgType::Uuid => write_uuid(values.value(row), out),
@@ -264,20 +269,6 @@ fn write_non_finite(number: f64, out: &mut Vec<u8>) {
         (false, false) => "-Infinity",
     };
     out.extend_from_slice(text.as_bytes());
-}
-
-fn write_decimal(unscaled: impl Display, scale: i8, out: &mut Vec<u8>) {
-    let mut start = out.len();
-    let _infallible = write!(out, "{unscaled}");
-    start += usize::from(at(out, start) == b'-');
-    let places = usize::from(scale.unsigned_abs());
-    if scale > 0 {
-        let missing = (places + 1).saturating_sub(out.len() - start);
-        out.splice(start..start, std::iter::repeat_n(b'0', missing));
-        out.insert(out.len() - places, b'.');
-    } else if tail(out, start) != b"0" {
-        out.resize(out.len() + places, b'0');
-    }
 }
 
 /// Removes the zeros at the end of a number that has a decimal point, and the point if nothing follows it.

@@ -165,7 +165,7 @@ impl<'d> Decoder<'d, '_> {
         self.out.raw(format!("\"{number}\":{}", if is_list { "[" } else { "" }).as_bytes());
         for index in own {
             match self.last(index..index + 1) {
-                Wire::Bits(bits) => self.out.integer(bits),
+                Wire::Bits(bits) => self.out.unsigned(bits),
                 Wire::Bytes(bytes) => self.out.base64(bytes)?,
             }
             self.out.end_item()?;
@@ -296,7 +296,7 @@ impl<'d> Decoder<'d, '_> {
             Kind::Int32 | Kind::Sfixed32 => self.out.integer(wire.int32()),
             Kind::Int64 | Kind::Sfixed64 => self.out.integer(wire.bits().cast_signed()),
             Kind::Uint32 | Kind::Fixed32 => self.out.integer(wire.int32().cast_unsigned()),
-            Kind::Uint64 | Kind::Fixed64 => self.out.integer(wire.bits()),
+            Kind::Uint64 | Kind::Fixed64 => self.out.unsigned(wire.bits()),
             Kind::Sint32 => self.out.integer(unzigzag(wire.int32().cast_unsigned().into())),
             Kind::Sint64 => self.out.integer(unzigzag(wire.bits())),
             Kind::Bool => self.out.bool(wire.bits() != 0),

@@ -1,5 +1,9 @@
 //! `Number`: a JSON number, parsed without rounding, so that inference can tell which column types hold it exactly.
 
+use core::fmt::NumBuffer;
+
+use quantity::{TrailingZeros, show_decimal};
+
 use crate::values::json::{Json, Limits};
 
 /// A double represents all integers up to this one exactly.
@@ -122,9 +126,5 @@ fn ten_to(power: u32) -> Option<i128> {
 
 /// Formats the unscaled value of a decimal as a JSON number, without trailing zeros in the fraction.
 pub(super) fn decimal_text(unscaled: i128, scale: usize) -> String {
-    let digits = format!("{:0width$}", unscaled.unsigned_abs(), width = scale + 1);
-    let (integer, fraction) = digits.split_at(digits.len() - scale);
-    let sign = if unscaled < 0 { "-" } else { "" };
-    let fraction = fraction.trim_end_matches('0');
-    format!("{sign}{integer}{}{fraction}", if fraction.is_empty() { "" } else { "." })
+    show_decimal(unscaled.format_into(&mut NumBuffer::new()), scale.cast_signed(), TrailingZeros::Trim)
 }

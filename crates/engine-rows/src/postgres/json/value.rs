@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use datafusion::error::Result;
+use quantity::{TrailingZeros, show_decimal};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
@@ -195,14 +196,10 @@ fn plain_number(json: &str) -> Option<String> {
         exponent.parse::<isize>().ok().filter(|exponent| exponent.unsigned_abs() <= EXPONENT_MAX)?;
     let magnitude = mantissa.trim_start_matches('-');
     let (integer, fraction) = magnitude.split_once('.').unwrap_or((magnitude, ""));
-    let scale = fraction.len().saturating_add_signed(-exponent);
-    let zeros = "0".repeat(usize::try_from(exponent).map_or(0, |shift| shift.saturating_sub(fraction.len())));
-    let digits = format!("{integer}{fraction}{zeros}");
-    let digits = digits.trim_start_matches('0');
-    let sign = if mantissa.starts_with('-') && !digits.is_empty() { "-" } else { "" };
-    let mut number = format!("{sign}{}{digits}", "0".repeat((scale + 1).saturating_sub(digits.len())));
-    if scale > 0 {
-        number.insert(number.len() - scale, '.');
-    }
-    Some(number)
+    let digits = format!("{integer}{fraction}");
+    let unscaled = match digits.trim_start_matches('0') {
+        "" => "0".to_owned(),
+        digits => format!("{}{digits}", if mantissa.starts_with('-') { "-" } else { "" }),
+    };
+    Some(show_decimal(&unscaled, fraction.len().cast_signed() - exponent, TrailingZeros::Keep))
 }

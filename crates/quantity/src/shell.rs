@@ -5,7 +5,8 @@ use std::fmt::Write;
 use std::os::unix::ffi::OsStrExt;
 
 /// Returns a word that a shell reads as exactly these bytes. It has no control characters.
-pub fn quote(word: &OsStr) -> String {
+pub fn shell_word(word: &(impl AsRef<OsStr> + ?Sized)) -> String {
+    let word = word.as_ref();
     let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"_-./:=@,+".contains(byte);
     match word.to_str() {
         Some(text) if !text.is_empty() && !text.starts_with('=') && word.as_bytes().iter().all(is_plain) => {
@@ -41,7 +42,7 @@ mod tests {
             (b"caf\xe9", r"$'caf\351'"),
         ];
         for (word, quoted) in cases {
-            assert_eq!(quote(OsStr::from_bytes(word)), quoted);
+            assert_eq!(shell_word(OsStr::from_bytes(word)), quoted);
         }
     }
 }
