@@ -262,6 +262,7 @@ impl std::error::Error for PoolExhaustedError {}
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::pin::pin;
 
     use futures_util::future::poll_immediate;
@@ -301,7 +302,7 @@ mod tests {
         assert!(poll_immediate(&mut next).await.is_none());
         assert_eq!((pool.waiters(), pool.reserved_bytes()), (2, 160 * MIB));
         batches.pop();
-        assert!(matches!(poll_immediate(&mut next).await, Some(Ok(()))));
+        assert_matches!(poll_immediate(&mut next).await, Some(Ok(())));
         assert!(poll_immediate(&mut queued).await.is_none());
         assert_eq!(pool.waiters(), 1);
     }

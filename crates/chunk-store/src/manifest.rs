@@ -129,7 +129,7 @@ pub fn chunk_folder(key: &str) -> Option<&str> {
 impl Manifest {
     /// Returns the generation of its inferred schema, which a rewrite for a pin raises. `None` if its columns come from a plan.
     pub fn generation(&self) -> Option<u32> {
-        self.files.keys().find_map(|name| name.strip_prefix("_shape-")?.strip_suffix(".json")?.parse().ok())
+        self.files.keys().find_map(|name| name.strip_circumfix("_shape-", ".json")?.parse().ok())
     }
 
     /// Parses a manifest, and checks that it is consistent.

@@ -3,7 +3,6 @@
 //! All progress is in the stream, so a kill loses nothing. The files are polled, which also works on network file systems.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -167,7 +166,7 @@ fn poll(options: &LoadOptions, open_files: &mut OpenFiles) -> Option<(u64, u64)>
 }
 
 /// Opens the files that appear while a load waits for the server, because they may be gone before the next one.
-async fn keep_polling(options: &LoadOptions, open_files: &mut OpenFiles) -> Infallible {
+async fn keep_polling(options: &LoadOptions, open_files: &mut OpenFiles) -> ! {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         poll(options, open_files);

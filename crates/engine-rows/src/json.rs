@@ -81,7 +81,7 @@ impl<'a> ColumnEncoder<'a> {
 
 /// Decodes a JSON string. Returns any other text unchanged, including a string that is invalid.
 pub(crate) fn unquote(json: &str) -> Cow<'_, str> {
-    let Some(content) = json.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) else {
+    let Some(content) = json.strip_circumfix('"', '"') else {
         return json.into();
     };
     if content.bytes().any(|byte| matches!(byte, b'"' | b'\\' | ..b' ')) {

@@ -200,7 +200,7 @@ pub fn parse_lists(texts: &StringArray, is_try_cast: bool) -> Result<ListArray> 
             lists.append_null();
             continue;
         };
-        let inside = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+        let inside = text.strip_circumfix('[', ']');
         match json_elements(text).or_else(|| plain_elements(inside?)) {
             Some(elements) => lists.append_value(elements),
             None if is_try_cast && inside.is_none() => lists.append_null(),
@@ -222,7 +222,7 @@ fn json_elements(json: &str) -> Option<Vec<Option<String>>> {
 /// Splits `a, 'b', NULL` at its commas. `None` if an element needs more parsing than the removal of its quotes.
 fn plain_elements(inside: &str) -> Option<Vec<Option<String>>> {
     let parse = |element: &str| {
-        let unquoted = element.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\'')).unwrap_or(element);
+        let unquoted = element.strip_circumfix('\'', '\'').unwrap_or(element);
         let is_plain = !unquoted.contains(['\'', '"', '\\', '[', ']', '{', '}', '(', ')']);
         is_plain.then(|| (!element.eq_ignore_ascii_case("null")).then(|| unquoted.to_owned()))
     };

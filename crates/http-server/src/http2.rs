@@ -1,6 +1,5 @@
 //! Serves a connection whose client opened with the HTTP/2 preface, as gRPC clients do.
 
-use std::convert::Infallible;
 use std::error::Error;
 use std::io::Cursor;
 use std::pin::pin;
@@ -63,7 +62,7 @@ pub(crate) async fn serve_connection<A, F, B>(
             let Ok((_permit, response)) = admitted else {
                 let mut busy = Response::new(Either::Right(Empty::new()));
                 *busy.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
-                return Ok::<_, Infallible>(busy);
+                return Ok::<_, !>(busy);
             };
             let response = response.await;
             latencies.record(started.elapsed());

@@ -4,7 +4,6 @@
 //! deadline is only stored. [`IdleTimer::drive`] owns the connection's single runtime timer, and re-arms it when it
 //! fires.
 
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -37,7 +36,7 @@ impl IdleTimer {
     }
 
     /// Wakes the current task whenever a deadline may have expired. Must be polled in the connection's task.
-    pub(crate) async fn drive(&self) -> Infallible {
+    pub(crate) async fn drive(&self) -> ! {
         loop {
             let deadline = self.created_at + Duration::from_nanos(self.deadline.load(Ordering::Relaxed));
             let now = Instant::now();

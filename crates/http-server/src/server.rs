@@ -1,6 +1,5 @@
 //! `Server`: the accept loop, HTTP/1.1 connections, and graceful shutdown.
 
-use std::convert::Infallible;
 use std::error::Error;
 use std::future::Future;
 use std::io;
@@ -309,7 +308,7 @@ where
             if *is_shutting_down.borrow() {
                 response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             }
-            Ok::<_, Infallible>(response)
+            Ok::<_, !>(response)
         })
     });
 

@@ -131,6 +131,8 @@ fn collect_lines(
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use encoding_rs::WINDOWS_1252;
 
     use super::*;
@@ -156,6 +158,6 @@ mod tests {
                 );
             }
         }
-        assert!(matches!(lines(body, Format::Json.into(), body.len()), Ok(Cow::Borrowed(_))));
+        assert_matches!(lines(body, Format::Json.into(), body.len()), Ok(Cow::Borrowed(_)));
     }
 }

@@ -398,6 +398,8 @@ fn strip_date_suffix(index: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     const NOW: SystemTime = SystemTime::UNIX_EPOCH;
@@ -485,7 +487,7 @@ mod tests {
             lines,
             [("a", "{\"a\": 1}\n{\"index\":{}}\n"), ("b", "{\"_id\":\"7\",\"_index\":\"b-2026.03.01\"}\n")]
         );
-        assert!(matches!(BulkRequest::parse(body.as_bytes(), Some("a"), NOW, 1000), Err(Error::TooLarge(_))));
+        assert_matches!(BulkRequest::parse(body.as_bytes(), Some("a"), NOW, 1000), Err(Error::TooLarge(_)));
     }
 
     #[test]

@@ -18,7 +18,7 @@ pub(crate) fn resolve(name: &str, now: SystemTime) -> Result<String, &'static st
 }
 
 fn resolve_expressions(name: &str, now: DateTime<Utc>) -> Option<String> {
-    let mut rest = name.strip_prefix('<')?.strip_suffix('>').filter(|_| name.len() <= NAME_BYTES_MAX)?;
+    let mut rest = name.strip_circumfix('<', '>').filter(|_| name.len() <= NAME_BYTES_MAX)?;
     let mut index = String::new();
     while let Some((text, expression)) = rest.split_once('{') {
         let (math, after_math) = expression.split_at(expression.find(['{', '}'])?);

@@ -2,6 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "a test fails by a panic")]
 
+use std::assert_matches;
+
 use intake::{Error, Format, RecordReader, lines, raw_json, unwrap_batches};
 use proptest::prelude::*;
 use serde_json::{Value, json};
@@ -57,7 +59,7 @@ fn a_wrapper_without_the_array_is_rejected_with_its_keys() {
 #[test]
 fn a_wrapper_that_every_record_repeats_stops_at_the_limit() {
     let body = json!({ "pad": "x".repeat(10_000), "R": vec![0; 10_000] }).to_string();
-    assert!(matches!(unwrapped(&body, "R"), Err(Error::TooLarge(_))));
+    assert_matches!(unwrapped(&body, "R"), Err(Error::TooLarge(_)));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 #![cfg(test)]
 
+use std::assert_matches;
 use std::io::{self, Read, Write};
 
 use intake::{Compression, Error, Format, MediaType, RecordReader, lines};
@@ -143,18 +144,18 @@ fn corrupt_compressed_input_is_rejected() {
         let cut = &compressed[..compressed.len() - 1];
         assert!(error_message(Format::Lines, cut).contains("cannot decompress"));
         for format in [Format::Lines, Format::Csv] {
-            assert!(matches!(read_all(cut, format), Err(Error::Unreadable(_))));
+            assert_matches!(read_all(cut, format), Err(Error::Unreadable(_)));
         }
     }
-    assert!(matches!(Compression::Gzip.decompress(b"{\"a\":1234567890}", LIMIT), Err(Error::Unreadable(_))));
+    assert_matches!(Compression::Gzip.decompress(b"{\"a\":1234567890}", LIMIT), Err(Error::Unreadable(_)));
 }
 
 #[test]
 fn limits_hold_for_bodies_and_for_endless_records() {
     assert_eq!(Compression::Gzip.decompress(&gzip(&[b' '; 100]), 100).unwrap().len(), 100);
-    assert!(matches!(Compression::Gzip.decompress(&gzip(&[b' '; 101]), 100), Err(Error::TooLarge(_))));
+    assert_matches!(Compression::Gzip.decompress(&gzip(&[b' '; 101]), 100), Err(Error::TooLarge(_)));
     let wide = format!("{}\n{}", "n".repeat(50), "x\n".repeat(10));
-    assert!(matches!(lines(wide.as_bytes(), Format::Csv.into(), 100), Err(Error::TooLarge(_))));
+    assert_matches!(lines(wide.as_bytes(), Format::Csv.into(), 100), Err(Error::TooLarge(_)));
     for (start, filler, format) in [
         ("{\"a\":\"", b'x', Format::Json),
         ("", b'[', Format::Json),
@@ -162,7 +163,7 @@ fn limits_hold_for_bodies_and_for_endless_records() {
         ("a,b\n\"", b'\n', Format::Csv),
     ] {
         let endless = start.as_bytes().chain(io::repeat(filler));
-        assert!(matches!(read_all(endless, format), Err(Error::TooLarge(_))), "{format:?}");
+        assert_matches!(read_all(endless, format), Err(Error::TooLarge(_)), "{format:?}");
     }
     let long = format!("[{}{{}}]", "{\"a\":1},\n".repeat(LIMIT / 4));
     assert_eq!(read_all(long.as_bytes(), Format::Json).unwrap().len(), LIMIT / 4 + 1);
@@ -205,7 +206,7 @@ fn a_media_type_chooses_the_format_or_is_rejected() {
         "text/xml",
         "text/plain; charset=utf-32",
     ] {
-        assert!(matches!(MediaType::parse(kind), Err(Error::Unsupported(_))), "{kind}");
+        assert_matches!(MediaType::parse(kind), Err(Error::Unsupported(_)), "{kind}");
     }
     let Ok(MediaType::Text(latin)) = MediaType::parse("application/json; charset=\"ISO-8859-1\"") else {
         panic!()

@@ -3,6 +3,8 @@
 
 #![expect(clippy::unwrap_used, reason = "a test fails by a panic")]
 
+use std::assert_matches;
+
 use intake::Error;
 use otlp::{Encoding, Rows, Signal, decode};
 use proptest::prelude::*;
@@ -41,14 +43,14 @@ fn an_item_that_cannot_be_read_costs_only_itself() {
         (&rows.lines[..], rows.rejected.unwrap().count),
         (&b"{\"severity_text\":\"caf\xe9\"}\n"[..], 4)
     );
-    assert!(matches!(logs(request(b"", &[vec![0xff]]), LIMIT), Err(Error::Malformed(_))));
+    assert_matches!(logs(request(b"", &[vec![0xff]]), LIMIT), Err(Error::Malformed(_)));
 }
 
 #[test]
 fn what_would_take_much_memory_asks_for_it_first() {
     let resource = field(1, &[field(1, b"k"), field(2, &field(1, &[b'x'; 1000]))].concat());
     for body in [request(&resource, &vec![Vec::new(); 2000]), request(b"", &[field(6, b"").repeat(10_000)])] {
-        assert!(matches!(logs(body.clone(), 1 << 20), Err(Error::TooLarge(_))));
+        assert_matches!(logs(body.clone(), 1 << 20), Err(Error::TooLarge(_)));
         assert!(logs(body, 8 << 20).unwrap().rejected.is_none());
     }
 }
@@ -185,7 +187,7 @@ fn the_pieces_have_each_row_once_and_in_order_wherever_they_are_cut() {
 fn a_request_fails_before_its_first_piece_if_its_end_is_malformed_or_its_rows_are_too_large() {
     let resource = field(1, &[field(1, b"k"), field(2, &field(1, &vec![b'x'; 1 << 20]))].concat());
     let malformed = [request(&resource, &vec![Vec::new(); 20]), vec![0xff]].concat();
-    assert!(matches!(logs(malformed, LIMIT), Err(Error::Malformed(_))));
+    assert_matches!(logs(malformed, LIMIT), Err(Error::Malformed(_)));
     let error = logs(request(&resource, &vec![Vec::new(); 513]), LIMIT).unwrap_err();
     assert!(error.to_string().contains("512 MiB"), "{error}");
 }

@@ -364,6 +364,7 @@ fn or_none(id: Option<TransId>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::error::Error as _;
     use std::iter::successors;
 
@@ -384,7 +385,7 @@ mod tests {
                 (Error::busy_consumer(None, &file), &file, "in use", true),
                 (Error::taken_over(None, dir), dir, "taken over", false),
             ] {
-                assert!(matches!(&error, Error::Locked { path, .. } if path == expected), "{error:?}");
+                assert_matches!(&error, Error::Locked { path, .. } if path == expected, "{error:?}");
                 assert!(error.to_string().contains(word) && error.is_transient() == is_transient, "{error}");
             }
         }

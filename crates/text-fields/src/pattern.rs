@@ -57,7 +57,7 @@ impl Pattern {
 
     pub(crate) fn parse<'a>(&'a self, line: &'a str, fields: &mut Vec<Field<'a>>) -> Option<()> {
         let (last, others) = self.placeholders.split_last()?;
-        let mut rest = line.strip_prefix(&self.prefix)?.strip_suffix(&last.literal)?;
+        let mut rest = line.strip_circumfix(&self.prefix, &last.literal)?;
         for placeholder in others {
             let (value, after) = split_at_literal(rest, &placeholder.literal)?;
             fields.extend(placeholder.field(value));

@@ -332,6 +332,8 @@ pub(crate) fn is_root() -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn all() -> Vec<&'static Prerequisite> {
@@ -386,7 +388,7 @@ mod tests {
     fn each_application_is_probed_by_its_own_name_and_has_pinned_requirements() {
         for row in TABLE {
             let Install::Application(name) = row.install else { continue };
-            assert!(matches!(row.probe, Probe::Application(probed) if probed == name), "{name}");
+            assert_matches!(row.probe, Probe::Application(probed) if probed == name, "{name}");
             let text = files::text(&files::root().join(format!("xtask/{name}-requirements.txt"))).unwrap();
             assert!(text.lines().all(|line| line.starts_with('#') || line.contains("==")), "{name}");
         }

@@ -1,5 +1,6 @@
 //! Tests of the manifest chain, its epochs and its salvage, on an in-memory store.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -178,7 +179,7 @@ fn a_manifest_that_breaks_a_rule_is_never_written() {
         let mut bad = good.clone();
         change(&mut bad);
         bad.chunk = bad.computed_id().unwrap().to_hex();
-        assert!(matches!(chain.publish(&bad), Err(Error::Damaged { .. })), "change {number}");
+        assert_matches!(chain.publish(&bad), Err(Error::Damaged { .. }), "change {number}");
         assert_eq!(store.place().list(MANIFESTS, "").unwrap().len(), 1, "change {number}");
     }
     assert!(chain.publish(&first).unwrap() && !chain.publish(&manifest(None, 0, 8)).unwrap());
@@ -416,9 +417,7 @@ fn a_gap_is_reported_until_it_is_repaired_and_nothing_is_written_into_it() {
             stuck.clone().begin_epoch(Vec::new(), &Clock::system()).map(drop),
         ];
         for tried in tries {
-            assert!(
-                matches!(tried, Err(Error::Damaged { name, .. }) if name == manifest_name(lost.sequence))
-            );
+            assert_matches!(tried, Err(Error::Damaged { name, .. }) if name == manifest_name(lost.sequence));
         }
         assert_eq!(store.manifest(lost.sequence).unwrap(), None);
         place.put(&manifest_name(lost.sequence), lost.encode().into()).unwrap();
@@ -475,7 +474,7 @@ fn a_store_has_its_name_as_long_as_one_manifest_has_it() {
     store.place().put(&manifest_name(2), "{".into()).unwrap();
     assert_eq!(store.dataset().unwrap(), Some(third.dataset));
     store.place().remove(&manifest_name(3)).unwrap();
-    assert!(matches!(store.dataset(), Err(Error::Damaged { .. })));
+    assert_matches!(store.dataset(), Err(Error::Damaged { .. }));
 }
 
 /// Returns a store with two chunks, the marker of epoch 1 with its object and spare copy, and manifests 4 and 5.

@@ -88,7 +88,7 @@ impl FileCache {
 
     pub(super) fn add_recent(&mut self, digests: VecDeque<u64>) {
         self.recent_digests.extend(digests);
-        self.recent_digests.drain(..self.recent_digests.len().saturating_sub(RECENT_DIGESTS_MAX));
+        self.recent_digests.retain_back(RECENT_DIGESTS_MAX);
     }
 
     /// Returns whether a file that was read lately began with exactly the records that have this digest.

@@ -181,7 +181,7 @@ impl RowWriter<'_> {
     /// not if the query has changed the cell, or if a pin has parsed it with a format.
     fn restore_spelling(&mut self, column: &Column, scalar: Scalar, start: usize, exact: &str) {
         let cell = self.out.split_off(start);
-        let original = match (scalar, exact.strip_prefix('"').and_then(|digits| digits.strip_suffix('"'))) {
+        let original = match (scalar, exact.strip_circumfix('"', '"')) {
             // Of a time with nanoseconds, `_exact` has only the digits after the sixth.
             (Scalar::Timestamp { digits: 6, is_utc }, Some(digits)) if digits.len() <= 3 => {
                 format!("{}{digits}{}\"", cell.trim_end_matches(['"', 'Z']), if is_utc { "Z" } else { "" })

@@ -302,7 +302,7 @@ pub(super) fn ensure_not_html(bytes: &[u8]) -> SourceResult<()> {
 /// Returns a strong `ETag` as it was sent. Weak, empty, malformed and very long ones are ignored.
 fn strong_validator(headers: &HeaderMap) -> Option<Validator> {
     let text = headers.get(ETAG)?.to_str().ok()?.trim();
-    let unquoted = text.strip_prefix('"')?.strip_suffix('"')?;
+    let unquoted = text.strip_circumfix('"', '"')?;
     (!unquoted.is_empty() && !unquoted.contains('"') && text.len() <= ETAG_BYTES_MAX)
         .then(|| Validator(text.to_owned()))
 }

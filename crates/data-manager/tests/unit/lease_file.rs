@@ -1,6 +1,7 @@
 //! Tests of the file of a lease: every byte of it is corrupted in turn, and the file is cut at every length. A failure
 //! here means a lease that is forgotten, or one that keeps chunks that it must not keep.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,8 +40,7 @@ fn what_is_written_is_read_again_and_a_later_one_replaces_it() {
     let later = LeaseRecord { expires_ms: 1_700_000_900_000, ..record() };
     write(&disk, "spring", &encode(&later)).unwrap();
     let found = read_all(&disk, 0).unwrap();
-    assert!(
-        matches!(&found[..], [LoadedLease { record, damage: None, .. }] if *record == later),
+    assert_matches!(&found[..], [LoadedLease { record, damage: None, .. }] if *record == later,
         "{found:?}"
     );
     remove(&disk, "spring").unwrap();
@@ -118,8 +118,7 @@ fn a_file_that_is_longer_than_any_lease_is_not_read() {
     let file = disk.create_file(&Path::new(layout::LEASES).join("long.json")).unwrap();
     file.set_len(BYTES_MAX + 1).unwrap();
     let found = read_all(&disk, 0).unwrap();
-    assert!(
-        matches!(&found[..], [LoadedLease { damage: Some(reason), .. }] if reason.contains("at most")),
+    assert_matches!(&found[..], [LoadedLease { damage: Some(reason), .. }] if reason.contains("at most"),
         "{found:?}"
     );
 }

@@ -1,6 +1,8 @@
 //! Tests of the rules of leases, without disks, chunks or clocks: the tests set the time. A failure here
 //! means a chunk that is removed while it is still read, or one that is never removed.
 
+use std::assert_matches;
+
 use super::*;
 
 const DAY_MS: u64 = 86_400_000;
@@ -78,7 +80,7 @@ fn a_lease_that_could_not_be_written_goes_away_again() {
     let change = take(&mut leases, "a", at(0, 0));
     let work = leases.next_work(s(0)).unwrap();
     leases.record_result(&work, broken(), s(0));
-    assert!(matches!(change.outcome.get(), Some(Err((ErrorKind::Io, _)))));
+    assert_matches!(change.outcome.get(), Some(Err((ErrorKind::Io, _))));
     assert_eq!(settle(&mut leases, s(0)), ["a"]);
 }
 
@@ -174,5 +176,5 @@ fn who_waits_when_the_hold_is_closed_is_told() {
     let mut leases = Leases::default();
     let change = take(&mut leases, "a", at(0, 0));
     leases.close();
-    assert!(matches!(change.outcome.get(), Some(Err((ErrorKind::Closed, _)))));
+    assert_matches!(change.outcome.get(), Some(Err((ErrorKind::Closed, _))));
 }

@@ -2,6 +2,8 @@
 //! tests report the results of disks and tasks themselves. A failure here means that a good chunk is quarantined
 //! because it was published between the check and the move, or that a chunk never arrives.
 
+use std::assert_matches;
+
 use host::Clock;
 use url::Url;
 
@@ -206,7 +208,7 @@ fn a_disk_with_room_again_is_not_full_though_nobody_wants_it() {
         state.disks.set_free(0, free, &mut effects);
         assert_eq!(state.disks.statuses()[0].paused.is_some(), is_paused, "{free} bytes are free");
     }
-    assert!(matches!(effects.events.last(), Some(Event::Resumed(_))));
+    assert_matches!(effects.events.last(), Some(Event::Resumed(_)));
 }
 
 #[test]

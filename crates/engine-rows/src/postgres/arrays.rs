@@ -27,7 +27,7 @@ fn is_space(character: char) -> bool {
 pub fn parse_array(text: &str) -> Result<Vec<Option<String>>> {
     let malformed = || sql_error("22P02", format!("malformed array literal: \"{text}\""));
     let trimmed = text.trim_matches(is_space);
-    let inside = trimmed.strip_prefix('{').and_then(|rest| rest.strip_suffix('}'));
+    let inside = trimmed.strip_circumfix('{', '}');
     let has_bounds = trimmed.starts_with('[') && trimmed.ends_with('}');
     if has_bounds || inside.is_some_and(|inside| inside.trim_start_matches(is_space).starts_with('{')) {
         return Err(sql_error("0A000", "an array with several dimensions or with bounds is not supported"));

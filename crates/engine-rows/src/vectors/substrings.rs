@@ -68,7 +68,7 @@ fn search_of(condition: &Expr) -> Option<(&Expr, Vec<Needle<'_>>)> {
 
 fn substring_of(like: &LikeExpr) -> Option<(&Expr, Vec<Needle<'_>>)> {
     let pattern = like.pattern().downcast_ref::<Literal>()?.value().try_as_str()??;
-    let substring = pattern.strip_prefix('%')?.strip_suffix('%')?;
+    let substring = pattern.strip_circumfix('%', '%')?;
     if substring.is_empty() || substring.contains(['%', '_', '\\']) {
         return None;
     }

@@ -1,6 +1,7 @@
 //! Tests what every disk must do, on the real disk and on the simulated one. `real` tests what only the real
 //! one has, such as links and processes. `fault` and `crash` test the faults of the simulated one.
 
+use std::assert_matches;
 use std::io::ErrorKind;
 use std::path::Path;
 
@@ -105,9 +106,7 @@ fn a_path_that_leaves_the_root_is_refused_by_every_operation(disk: &Disk) {
         assert_eq!(kind_of(disk.publish_file(bad, b"")), refused);
         assert_eq!(kind_of(disk.publish_dir(bad, path("new"))), refused);
         assert_eq!(kind_of(disk.publish_dir(path("dir"), bad)), refused);
-        assert!(
-            matches!(disk.lock(bad), Err(LockError::Io(error)) if error.kind() == ErrorKind::InvalidInput)
-        );
+        assert_matches!(disk.lock(bad), Err(LockError::Io(error)) if error.kind() == ErrorKind::InvalidInput);
     }
 }
 
@@ -527,14 +526,14 @@ fn making_directories_twice_is_fine_but_not_over_a_file(disk: &Disk) {
 fn a_second_lock_names_the_process_and_a_dropped_one_is_free(disk: &Disk) {
     let lock = disk.lock(path("LOCK")).unwrap();
     let refused = disk.lock(path("LOCK")).unwrap_err();
-    assert!(matches!(refused, LockError::Held { pid: Some(pid) } if pid == std::process::id()), "{refused}");
+    assert_matches!(refused, LockError::Held { pid: Some(pid) } if pid == std::process::id(), "{refused}");
     drop(disk.lock(path("OTHER")).unwrap());
     drop(lock);
     drop(disk.lock(path("LOCK")).unwrap());
     assert_eq!(disk.stat(path("LOCK")).unwrap().kind, Kind::File);
     disk.create_dir(path("dir")).unwrap();
     for (bad, kind) in [("dir", ErrorKind::IsADirectory), ("no/LOCK", ErrorKind::NotFound)] {
-        assert!(matches!(disk.lock(path(bad)), Err(LockError::Io(error)) if error.kind() == kind), "{bad}");
+        assert_matches!(disk.lock(path(bad)), Err(LockError::Io(error)) if error.kind() == kind, "{bad}");
     }
 }
 

@@ -1,5 +1,6 @@
 //! Tests what a power cut may and may not leave on the simulated disk. Each rule is tested with many seeds.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -316,13 +317,13 @@ fn handles_and_locks_from_before_a_crash_are_dead() {
         assert_eq!(error.kind(), ErrorKind::Other);
         assert!(error.to_string().contains("from before the crash"), "{error}");
     }
-    assert!(matches!(disk.lock(path("LOCK")), Err(LockError::Io(_))));
+    assert_matches!(disk.lock(path("LOCK")), Err(LockError::Io(_)));
     assert_eq!(sim.calls(), calls, "dead handles make no calls");
     let mine = sim.disk().lock(path("LOCK")).unwrap();
     // The guard belongs to a dead program. Dropping it late must not release the lock of the restarted
     // program.
     drop((lock, file));
-    assert!(matches!(sim.disk().lock(path("LOCK")), Err(LockError::Held { .. })));
+    assert_matches!(sim.disk().lock(path("LOCK")), Err(LockError::Held { .. }));
     drop(mine);
 }
 

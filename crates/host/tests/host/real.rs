@@ -2,6 +2,7 @@
 //! directory.
 #![expect(clippy::disallowed_methods, reason = "the trees under test are planted behind the disk's back")]
 
+use std::assert_matches;
 use std::fs::{self, FileTimes};
 use std::io::{BufRead, BufReader, ErrorKind, Write};
 use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, symlink};
@@ -57,7 +58,7 @@ fn a_link_on_the_way_is_refused_by_every_operation_on_every_level() {
             assert!(refused(disk.sync_dir(bad)), "{bad:?}");
             assert!(refused(disk.publish_file(bad, b"bad")), "{bad:?}");
             assert!(refused(disk.publish_dir(path("dir"), bad)), "{bad:?}");
-            assert!(matches!(disk.lock(bad), Err(LockError::Io(_))), "{bad:?}");
+            assert_matches!(disk.lock(bad), Err(LockError::Io(_)), "{bad:?}");
         }
     }
     assert_eq!(fs::read(outside.path().join("sub/secret")).unwrap(), b"secret");
@@ -81,7 +82,7 @@ fn a_link_itself_is_told_as_other_never_opened_and_removed_alone() {
     assert!(refused(disk.edit_file(path("one"))));
     assert!(refused(disk.list(path("dir"))));
     assert_eq!(disk.create_file(path("one")).unwrap_err().kind(), ErrorKind::AlreadyExists);
-    assert!(matches!(disk.lock(path("one")), Err(LockError::Io(_))));
+    assert_matches!(disk.lock(path("one")), Err(LockError::Io(_)));
     assert!(refused(disk.replace(path("one"), path("two"))));
     disk.publish_file(path("two"), b"published").unwrap();
     assert_eq!(bytes(&disk, "two"), b"published");
@@ -112,7 +113,7 @@ fn a_pipe_is_refused_and_does_not_hang() {
     assert_eq!(disk.stat(path("pipe")).unwrap().kind, Kind::Other);
     assert!(refused(disk.open_file(path("pipe"))));
     assert!(refused(disk.edit_file(path("pipe"))));
-    assert!(matches!(disk.lock(path("pipe")), Err(LockError::Io(_))));
+    assert_matches!(disk.lock(path("pipe")), Err(LockError::Io(_)));
     disk.remove_tree(path("pipe")).unwrap();
 }
 
@@ -168,7 +169,7 @@ fn a_preallocated_file_takes_its_room_at_once() {
     assert!(file.read_all(u64::MAX).unwrap() == [b"data".as_slice(), &vec![0; (1 << 20) - 3]].concat());
 
     let huge = file.preallocate(1 << 62).unwrap_err();
-    assert!(matches!(huge.kind(), ErrorKind::StorageFull | ErrorKind::FileTooLarge), "{huge}");
+    assert_matches!(huge.kind(), ErrorKind::StorageFull | ErrorKind::FileTooLarge, "{huge}");
 }
 
 #[test]
@@ -223,7 +224,7 @@ fn a_lock_is_held_across_processes_and_ends_with_a_killed_owner() {
     assert!(said.lines().any(|line| line.unwrap().contains("locked")));
     let disk = Disk::open(root.path()).unwrap();
     let held = disk.lock(path("LOCK")).unwrap_err();
-    assert!(matches!(held, LockError::Held { pid: Some(pid) } if pid == child.id()), "{held}");
+    assert_matches!(held, LockError::Held { pid: Some(pid) } if pid == child.id(), "{held}");
     assert_eq!(held.to_string(), format!("process {} holds the lock", child.id()));
     child.kill().unwrap();
     child.wait().unwrap();
@@ -268,7 +269,7 @@ fn a_lock_names_no_owner_that_is_dead() {
     // owner.
     let lock = disk.lock(path("LOCK")).unwrap();
     fs::write(root.path().join("LOCK"), format!("{}\n", dead.id())).unwrap();
-    assert!(matches!(disk.lock(path("LOCK")), Err(LockError::Held { pid: None })));
+    assert_matches!(disk.lock(path("LOCK")), Err(LockError::Held { pid: None }));
     drop(lock);
 }
 
@@ -312,7 +313,7 @@ fn a_lock_file_with_rubbish_names_nobody() {
     let lock = disk.lock(path("LOCK")).unwrap();
     for rubbish in [&b""[..], b"\xff\xfe", b"99999999999", b"-1", &[b'1'; 5000]] {
         fs::write(root.path().join("LOCK"), rubbish).unwrap();
-        assert!(matches!(disk.lock(path("LOCK")), Err(LockError::Held { pid: None })));
+        assert_matches!(disk.lock(path("LOCK")), Err(LockError::Held { pid: None }));
     }
     drop(lock);
 }
@@ -370,7 +371,7 @@ fn a_resting_lock_keeps_others_out_until_it_is_dropped() {
         for _ in 0..2 {
             lock.wake().unwrap();
             lock.rest();
-            assert!(matches!(take(&disk, path("LOCK")), Err(LockError::Held { .. })));
+            assert_matches!(take(&disk, path("LOCK")), Err(LockError::Held { .. }));
         }
         drop(lock);
         drop(take(&disk, path("LOCK")).unwrap());

@@ -164,7 +164,7 @@ pub(super) fn write_number(record: &mut Vec<u8>, text: &str, decimal_separator: 
 /// Returns a number without its sign, and whether it is negative. Accountants write `(5)` and `5-`.
 fn split_sign(text: &str) -> (&str, bool) {
     let bare = text.strip_prefix(['-', '\u{2212}']).or_else(|| text.strip_suffix('-'));
-    let bare = bare.or_else(|| text.strip_prefix('(')?.strip_suffix(')'));
+    let bare = bare.or_else(|| text.strip_circumfix('(', ')'));
     (bare.unwrap_or(text), bare.is_some())
 }
 

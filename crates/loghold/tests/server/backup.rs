@@ -1,5 +1,6 @@
 //! Backups, restores and copies of a data directory.
 
+use std::assert_matches;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -178,7 +179,7 @@ fn no_corrupt_file_of_one_stream_prevents_the_backup_of_another() {
         server.rename(&file, "intact");
         server.write(&file, "x");
         let output = server.program("backup data copy").output().unwrap();
-        assert!(matches!(output.status.code(), Some(0 | 5)), "{file}: {output:?}");
+        assert_matches!(output.status.code(), Some(0 | 5), "{file}: {output:?}");
         assert!(!server.read("copy/loghold.json").contains("unfinished"), "{file}: {output:?}");
         server.remove("copy");
         server.rename("intact", &file);

@@ -1,5 +1,6 @@
 //! The sandbox, memory limit and lifetime of query engine processes.
 
+use std::assert_matches;
 use std::fs;
 
 use rustix::process::{Pid, Signal, getpid, getpriority_process, kill_process};
@@ -37,7 +38,7 @@ fn sql_reads_no_file_and_changes_nothing() {
     // The program that runs the tests may leak descriptors to all its descendants.
     let inherited = open_files(getpid());
     for file in open_files(engine).iter().filter(|file| !inherited.contains(file)) {
-        assert!(matches!(file.split(':').next(), Some("pipe" | "anon_inode" | "socket")), "{file}");
+        assert_matches!(file.split(':').next(), Some("pipe" | "anon_inode" | "socket"), "{file}");
     }
     assert_eq!(
         fs::read(format!("/proc/{engine}/environ")).unwrap(),
@@ -92,7 +93,7 @@ fn an_engine_is_killed_at_the_query_timeout() {
     assert_contains(server.query(ENDLESS).expect(504).hint(), "--query-time");
     let terms: Vec<_> = (0..30_000).map(|n| format!("random() = {n}")).collect();
     let slow_to_plan = server.query(&format!("SELECT 1 WHERE {}", terms.join(" OR "))).send();
-    assert!(matches!(slow_to_plan.status, 400 | 504), "{}", slow_to_plan.text());
+    assert_matches!(slow_to_plan.status, 400 | 504, "{}", slow_to_plan.text());
     wait_until("the engines exit", || engines(&server).is_empty());
 }
 

@@ -1,5 +1,6 @@
 //! Tests of a store that is read through a cache.
 
+use std::assert_matches;
 use std::ops::Range;
 
 use object_store::chunked::ChunkedStore;
@@ -60,7 +61,7 @@ async fn copies_are_read_alone_where_others_can_ask_the_store() {
     let read = async |name: &str| store.get(&Path::from(name)).await?.bytes().await;
     write("first");
     assert_eq!(read("first").await.unwrap(), "first");
-    assert!(matches!(read("second").await, Err(Error::NotFound { .. })));
+    assert_matches!(read("second").await, Err(Error::NotFound { .. }));
     write("second");
     assert_eq!(read("second").await.unwrap(), "second");
     assert_eq!(cache.counters().source_bytes, 0);
@@ -145,11 +146,11 @@ async fn a_range_gets_the_old_version_only_by_its_name_or_when_the_object_is_gon
     assert_eq!(fixture.store.get_opts(&location, named.clone()).await.unwrap().bytes().await.unwrap()[0], 1);
     fixture.bucket.delete(&location).await.unwrap();
     fixture.clock.advance(FRESH);
-    assert!(matches!(fixture.store.head(&location).await, Err(Error::NotFound { .. })));
+    assert_matches!(fixture.store.head(&location).await, Err(Error::NotFound { .. }));
     assert_eq!(fixture.read(400_000..500_001).await.unwrap(), 2);
     fixture.clock.advance(Duration::from_mins(10));
-    assert!(matches!(fixture.read(400_000..500_001).await, Err(Error::NotFound { .. })));
-    assert!(matches!(fixture.store.get_opts(&location, named).await, Err(Error::NotFound { .. })));
+    assert_matches!(fixture.read(400_000..500_001).await, Err(Error::NotFound { .. }));
+    assert_matches!(fixture.store.get_opts(&location, named).await, Err(Error::NotFound { .. }));
 }
 
 #[tokio::test]

@@ -1,5 +1,7 @@
 //! Tests of how long a request waits, on a paused clock.
 
+use std::assert_matches;
+
 use super::*;
 
 #[tokio::test(start_paused = true)]
@@ -76,7 +78,7 @@ async fn a_request_ends_although_the_object_changes_faster_than_its_footer_comes
         biased;
         () = changing => panic!("the request still waits after a minute"),
         read = fixture.store.get_range(&location, column) => {
-            assert!(matches!(read, Err(Error::Precondition { .. })), "{read:?}");
+            assert_matches!(read, Err(Error::Precondition { .. }), "{read:?}");
         }
     }
     assert!(fixture.store.now() >= began + Duration::from_secs(10));

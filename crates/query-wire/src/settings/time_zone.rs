@@ -19,7 +19,7 @@ impl TimeZone {
     /// Parses a zone with `PostgreSQL`'s signs: a number of hours and an interval count east of UTC, but any other
     /// offset is POSIX and counts west. So `5.5`, `-05:30` and `GMT-05:30` are all India's time.
     pub fn parse(text: &str) -> Option<TimeZone> {
-        if let Some(interval) = text.strip_prefix("interval '").and_then(|rest| rest.strip_suffix('\'')) {
+        if let Some(interval) = text.strip_circumfix("interval '", '\'') {
             let hours = interval.strip_suffix(" hours").or_else(|| interval.strip_suffix(" hour"));
             let minutes_east = match hours {
                 Some(hours) => decimal_minutes(hours)?,

@@ -1,6 +1,8 @@
 //! Cuts the power at every call, and makes every call fail once. No durable record may be lost, and the
 //! remaining records must be a prefix.
 
+use std::assert_matches;
+
 use host::sim::{Fault, SimDisk, Times};
 
 use super::super::{Opened, Writer};
@@ -242,7 +244,7 @@ fn a_failed_sync_is_told_and_what_it_lost_is_found_when_the_log_is_opened() {
     writer.sync().unwrap();
     write(&mut writer, &[(1, b"lost".to_vec())]).unwrap();
     sim.fail_sync_next();
-    assert!(matches!(writer.sync(), Err(Error::Io(_))));
+    assert_matches!(writer.sync(), Err(Error::Io(_)));
     sim.crash();
     let opened = reopen(&sim, &small(), 1);
     assert_eq!(read_all(&opened.segments), [(1, Found::Record((1, b"kept".to_vec())))]);

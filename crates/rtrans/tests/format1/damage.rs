@@ -1,6 +1,7 @@
 //! Flips every bit of a small log, one at a time. For each bit, the test computes from the format whether the
 //! damage must be detected.
 
+use std::assert_matches;
 use std::path::Path;
 
 use super::super::{Opened, SegmentSet};
@@ -58,7 +59,7 @@ fn check_reading(segments: &SegmentSet, items: &[Item], effect: Effect, what: &s
         let in_run = runs.iter().find(|(other, _)| *other == id).map(|(_, item)| item);
         match effect {
             Effect::Found { id: bad } if bad == id => {
-                assert!(matches!(found, Found::Corrupt(_)), "{what}: record {id} is {found:?}");
+                assert_matches!(found, Found::Corrupt(_), "{what}: record {id} is {found:?}");
                 assert_eq!(in_run, None, "{what}");
             }
             Effect::OtherType { id: bad } if bad == id => {

@@ -1,6 +1,7 @@
 //! Tests made-up files and parameters. They may cause errors, but never a panic, an overflow, a large buffer
 //! or a long search.
 
+use std::assert_matches;
 use std::path::Path;
 
 use host::Disk;
@@ -49,7 +50,7 @@ fn an_entry_with_any_number_is_an_error_for_its_record_alone() {
             let segments = SegmentSet::open(&disk_of(&hostile).disk(), &small()).unwrap();
             for ((id, found), item) in read_all(&segments).into_iter().zip(&items) {
                 if id == 7 && !is_same {
-                    assert!(matches!(found, Found::Corrupt(_)), "{edge} at {offset}: {found:?}");
+                    assert_matches!(found, Found::Corrupt(_), "{edge} at {offset}: {found:?}");
                 } else {
                     assert_eq!(found, Found::Record(item.clone()), "{edge} at {offset}");
                 }
@@ -77,7 +78,7 @@ fn a_block_that_no_file_reaches_is_damage_on_a_real_disk_too() {
         }
         let segments = SegmentSet::open(&disk, &small()).unwrap();
         let found = read_all(&segments);
-        assert!(matches!(found[0].1, Found::Corrupt(_)), "block 2^{shift}: {:?}", found[0]);
+        assert_matches!(found[0].1, Found::Corrupt(_), "block 2^{shift}: {:?}", found[0]);
         assert_eq!(found[1].1, Found::Record(items[1].clone()));
         assert_eq!(read_in_runs(&segments, 1000), [(2, items[1].clone())]);
     }

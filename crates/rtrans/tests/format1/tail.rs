@@ -1,5 +1,6 @@
 //! Tests of logs whose last files are cut short or end in zeros, at every possible length.
 
+use std::assert_matches;
 use std::path::Path;
 
 use host::sim::SimDisk;
@@ -154,7 +155,7 @@ fn a_reader_beside_the_writer_sees_what_was_appended_trimmed_and_rolled_back() {
     assert_eq!(read_all(&reader).last(), Some(&(22, record(10))));
 
     opened.writer.truncate_after(15).unwrap();
-    assert!(matches!(reader.read(20), Err(Error::RolledBack { after }) if after.unwrap().get() == 15));
+    assert_matches!(reader.read(20), Err(Error::RolledBack { after }) if after.unwrap().get() == 15);
     assert_eq!(reader.bounds(), (1, 16));
     write(&mut opened.writer, &[(1, b"other".to_vec())]).unwrap();
     reader.refresh().unwrap();
@@ -163,7 +164,7 @@ fn a_reader_beside_the_writer_sees_what_was_appended_trimmed_and_rolled_back() {
     let reader = SegmentSet::open(&sim.disk(), &small()).unwrap();
     assert_eq!(opened.writer.trim_before(14).unwrap(), 13);
     let gone = reader.read(3);
-    assert!(matches!(gone, Err(Error::Trimmed { first }) if first.get() == 13), "{gone:?}");
+    assert_matches!(gone, Err(Error::Trimmed { first }) if first.get() == 13, "{gone:?}");
     assert_eq!(reader.bounds(), (13, 17));
 }
 

@@ -1,5 +1,6 @@
 //! Tests a log of format 1 as users see it: rollbacks and trims with power cuts, and copies into other logs.
 
+use std::assert_matches;
 use std::path::Path;
 use std::process::Command;
 
@@ -116,7 +117,7 @@ fn records_below_a_trim_are_told_as_trimmed_after_a_restart_too() {
     assert_eq!(log.first(), Some(id(7)));
     log.close().unwrap();
     let log = open(&sim.disk()).unwrap();
-    assert!(matches!(log.read(id(6)), Err(Error::Trimmed { first }) if first == id(7)));
+    assert_matches!(log.read(id(6)), Err(Error::Trimmed { first }) if first == id(7));
     assert_eq!(numbers(log.reader()), (6..14).collect::<Vec<u32>>());
 }
 
@@ -286,6 +287,6 @@ fn a_batch_with_a_position_in_another_log_is_refused_as_format_1_would_forget_it
     let sim = SimDisk::new(1);
     let log = open(&sim.disk()).unwrap();
     let batch = Batch::new().push(TypeNo(1), b"result").position("input", id(7));
-    assert!(matches!(log.append_batch(&batch), Err(Error::Unsupported { .. })));
+    assert_matches!(log.append_batch(&batch), Err(Error::Unsupported { .. }));
     assert_eq!((log.last(), log.position("input").unwrap()), (None, None));
 }

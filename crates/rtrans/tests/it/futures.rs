@@ -1,6 +1,7 @@
 //! Tests tickets as futures and followers as streams, without a runtime.
 #![cfg(feature = "async")]
 
+use std::assert_matches;
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -67,7 +68,7 @@ fn a_ticket_of_a_failed_sync_is_an_error() {
     log.append(TypeNo(1), b"x").unwrap();
     sim.fail_sync_next();
     let ticket = log.append_async(TypeNo(1), b"x").unwrap();
-    assert!(matches!(block_on(ticket), Err(Error::Poisoned(_))));
+    assert_matches!(block_on(ticket), Err(Error::Poisoned(_)));
 }
 
 #[test]
@@ -100,7 +101,7 @@ fn a_stream_says_that_the_log_is_closed_and_ends() {
     thread::scope(|scope| {
         let reading = scope.spawn(move || [next_of(&mut follow), next_of(&mut follow)]);
         log.close().unwrap();
-        assert!(matches!(reading.join().unwrap(), [Some(Err(Error::Closed)), None]));
+        assert_matches!(reading.join().unwrap(), [Some(Err(Error::Closed)), None]);
     });
 }
 
@@ -139,7 +140,7 @@ fn a_consumer_waits_and_commits_without_a_thread() {
     thread::scope(|scope| {
         let reading = scope.spawn(|| block_on(consumer.batch(10)));
         log.close().unwrap();
-        assert!(matches!(reading.join().unwrap(), Err(Error::Closed)));
+        assert_matches!(reading.join().unwrap(), Err(Error::Closed));
     });
 }
 
@@ -177,7 +178,7 @@ fn no_call_of_a_task_waits_for_a_sync_that_is_under_way() {
     assert!(is_pending(pin!(poll_fn(|context| Pin::new(&mut follow).poll_next(context)))));
     let four =
         log.append_batch_async(&Batch::new().push(TypeNo(1), b"four").position("input", id(7))).unwrap();
-    assert!(matches!(known.commit_async(id(5)), Err(Error::BeyondEnd { .. })));
+    assert_matches!(known.commit_async(id(5)), Err(Error::BeyondEnd { .. }));
     drop(known.commit_async(id(4)).unwrap());
     drop(known);
     let mut synced = pin!(sendable(log.sync_async()));
@@ -263,8 +264,8 @@ fn a_task_closes_the_log_without_waiting_for_its_sync() {
     let held = sim.hold_syncs();
     let mut closed = pin!(sendable(log.clone().close_async()));
     assert!(is_pending(closed.as_mut()) && held.wait_for_one(PATIENCE));
-    assert!(matches!(log.append_async(TypeNo(1), b"late"), Err(Error::Closed)));
-    assert!(matches!(block_on(log.sync_async()), Err(Error::Closed)));
+    assert_matches!(log.append_async(TypeNo(1), b"late"), Err(Error::Closed));
+    assert_matches!(block_on(log.sync_async()), Err(Error::Closed));
     drop(held);
     block_on(closed).unwrap();
     assert_eq!(open(&sim, Threads::Own).last(), Some(id(1)));
@@ -278,7 +279,7 @@ fn dropping_a_close_that_was_never_polled_does_not_wait_for_its_sync() {
     let mut follow = log.follow(id(2));
     let held = sim.hold_syncs();
     without_waiting(held, || drop(log.close_async()));
-    assert!(matches!(follow.next(), Some(Err(Error::Closed))));
+    assert_matches!(follow.next(), Some(Err(Error::Closed)));
     assert_eq!(open(&sim, Threads::Own).last(), Some(id(1)));
 }
 
@@ -347,11 +348,11 @@ fn waiting_tasks_get_the_failure_of_the_log() {
         let following = scope.spawn(&mut next);
         sim.fail_sync_next();
         drop(log.append_async(TypeNo(1), b"lost").unwrap());
-        assert!(matches!(consuming.join().unwrap(), Err(Error::Poisoned(_))));
-        assert!(matches!(following.join().unwrap(), Some(Err(Error::Poisoned(_)))));
+        assert_matches!(consuming.join().unwrap(), Err(Error::Poisoned(_)));
+        assert_matches!(following.join().unwrap(), Some(Err(Error::Poisoned(_))));
     });
-    assert!(matches!(block_on(log.sync_async()), Err(Error::Poisoned(_))));
-    assert!(matches!(block_on(log.close_async()), Err(Error::Poisoned(_))));
+    assert_matches!(block_on(log.sync_async()), Err(Error::Poisoned(_)));
+    assert_matches!(block_on(log.close_async()), Err(Error::Poisoned(_)));
     assert!(matches!(block_on(consumer.batch(9)), Err(Error::Poisoned(_))) && next().is_none());
 }
 

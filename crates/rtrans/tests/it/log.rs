@@ -16,6 +16,7 @@ mod tampering;
 mod unclaimed;
 mod unconfirmed;
 
+use std::assert_matches;
 use std::path::Path;
 use std::time::Duration;
 
@@ -161,15 +162,13 @@ fn a_batch_is_all_there_with_its_conditions() {
     let batch = Batch::new().push(TypeNo(1), b"a").push(TypeNo(2), b"b").expect_last(None);
     let appended = log.append_batch(&batch).unwrap();
     assert_eq!((appended.first, appended.count, appended.reached), (Some(id(1)), 2, Level::Disk));
-    assert!(matches!(
-        log.append_batch(&batch),
-        Err(Error::Conflict { expected: None, found: Some(found) }) if found == id(2)
-    ));
+    assert_matches!(log.append_batch(&batch),
+        Err(Error::Conflict { expected: None, found: Some(found) }) if found == id(2));
     log.fence(5).unwrap();
     let stale = Batch::new().push(TypeNo(1), b"a").epoch(4);
-    assert!(matches!(log.append_batch(&stale), Err(Error::Fenced { epoch: 5 })));
+    assert_matches!(log.append_batch(&stale), Err(Error::Fenced { epoch: 5 }));
     log.append_batch(&stale.epoch(5)).unwrap();
-    assert!(matches!(log.append_if(Some(id(1)), TypeNo(1), b"x"), Err(Error::Conflict { .. })));
+    assert_matches!(log.append_if(Some(id(1)), TypeNo(1), b"x"), Err(Error::Conflict { .. }));
     assert_eq!(log.append_if(Some(id(3)), TypeNo(1), b"x").unwrap(), id(4));
 }
 
@@ -290,13 +289,11 @@ fn a_reader_beside_the_writer_sees_what_comes_and_follows_it() {
     });
     log.truncate_after(Some(id(300))).unwrap();
     log.append(TypeNo(1), b"other").unwrap();
-    assert!(
-        matches!(follow.next_within(Duration::from_secs(20)), Err(Error::RolledBack { after }) if after == Some(id(300)))
-    );
+    assert_matches!(follow.next_within(Duration::from_secs(20)), Err(Error::RolledBack { after }) if after == Some(id(300)));
     assert_eq!(follow.next_within(Duration::from_secs(20)).unwrap().unwrap().bytes, b"other");
     log.trim_before(id(250)).unwrap();
     reader.refresh().unwrap();
-    assert!(matches!(reader.read(id(1)), Err(Error::Trimmed { .. })));
+    assert_matches!(reader.read(id(1)), Err(Error::Trimmed { .. }));
     assert_eq!(reader.first(), Some(id(250)));
 }
 
@@ -306,9 +303,9 @@ fn a_failed_sync_poisons_and_another_reader_goes_on() {
     let log = open_small(&sim.disk());
     fill(&log, 5);
     sim.fail_sync_next();
-    assert!(matches!(log.append(TypeNo(1), b"x"), Err(Error::Poisoned(_))));
-    assert!(matches!(log.append(TypeNo(1), b"x"), Err(Error::Poisoned(_))));
-    assert!(matches!(log.read(id(5)), Err(Error::Poisoned(_))));
+    assert_matches!(log.append(TypeNo(1), b"x"), Err(Error::Poisoned(_)));
+    assert_matches!(log.append(TypeNo(1), b"x"), Err(Error::Poisoned(_)));
+    assert_matches!(log.read(id(5)), Err(Error::Poisoned(_)));
     assert_eq!(Reader::open_on(&sim.disk()).unwrap().read(id(5)).unwrap().unwrap().id, id(5));
     sim.crash();
     drop(log);
@@ -330,7 +327,7 @@ fn a_long_record_that_a_failed_sync_has_left_in_memory_is_whole_after_the_next_s
         let log = open();
         log.append(TypeNo(1), b"kept").unwrap();
         sim.fail_sync_next();
-        assert!(matches!(log.append(TypeNo(1), &payload), Err(Error::Poisoned(_))));
+        assert_matches!(log.append(TypeNo(1), &payload), Err(Error::Poisoned(_)));
         drop(log);
         let log = open();
         log.append(TypeNo(1), b"again").unwrap();
@@ -359,7 +356,7 @@ fn a_full_disk_refuses_appends_cleanly_and_takes_them_again() {
             Err(error) => break error,
         }
     };
-    assert!(matches!(error, Error::DiskFull(_)), "{error}");
+    assert_matches!(error, Error::DiskFull(_), "{error}");
     log.consumer("c").unwrap().commit(id(count)).unwrap();
     assert_eq!(log.read(id(count)).unwrap().unwrap().id, id(count));
     sim.capacity(1 << 30);
@@ -372,7 +369,7 @@ fn a_second_writer_is_refused_by_name() {
     let sim = SimDisk::new(8);
     let log = open(&sim.disk());
     let error = Log::open_on(&sim.disk(), &Clock::system(), Options::default()).unwrap_err();
-    assert!(matches!(error, Error::Locked { pid: Some(_), .. }));
+    assert_matches!(error, Error::Locked { pid: Some(_), .. });
     drop(log);
     open(&sim.disk());
 }
@@ -433,7 +430,7 @@ fn a_large_record_gets_a_file_of_its_own() {
     let options = Options { record_bytes_max: 10, ..small() };
     drop(log);
     let log = Log::open_on(&sim.disk(), &Clock::system(), options).unwrap();
-    assert!(matches!(log.append(TypeNo(5), &large), Err(Error::TooLarge { bytes: 100_000, bytes_max: 10 })));
+    assert_matches!(log.append(TypeNo(5), &large), Err(Error::TooLarge { bytes: 100_000, bytes_max: 10 }));
 }
 
 #[test]
@@ -508,6 +505,6 @@ fn a_path_that_leads_through_a_file_holds_no_log() {
     let file = tempfile::NamedTempFile::new().unwrap();
     for path in [file.path(), &file.path().join("log")] {
         let opened = Reader::open(path);
-        assert!(matches!(opened, Err(Error::NotALog { .. })), "{}: {opened:?}", path.display());
+        assert_matches!(opened, Err(Error::NotALog { .. }), "{}: {opened:?}", path.display());
     }
 }

@@ -2,6 +2,7 @@
 //! a simulated disk. There are no real threads and no real time. The schedule of a failure is printed, and
 //! can be replayed with `shuttle::replay` within `test_locks::scheduled`.
 
+use std::assert_matches;
 use std::time::SystemTime;
 
 use host::sim::{ManualClock, SimDisk, repetitions};
@@ -207,7 +208,7 @@ fn appends_are_acknowledged_or_refused_while_the_log_is_closed() {
         let appender = |name: u8| {
             world.spawn(move |world| match world.log.append(TYPE, &[name]) {
                 Ok(id) => world.acknowledge(id, vec![name]),
-                Err(error) => assert!(matches!(error, Error::Closed), "{error:?}"),
+                Err(error) => assert_matches!(error, Error::Closed, "{error:?}"),
             })
         };
         join(vec![appender(1), appender(2), appender(3), closer, committer]);
@@ -288,7 +289,7 @@ fn a_follower_that_sleeps_is_woken_by_each_record_and_by_the_end() {
         });
         let mut follow = world.log.follow(TransId::new(4).expect("it is not 0"));
         let to_the_end = thread::spawn(move || {
-            assert!(matches!([follow.next(), follow.next()], [Some(Err(Error::Closed)), None]));
+            assert_matches!([follow.next(), follow.next()], [Some(Err(Error::Closed)), None]);
         });
         let stopped = world.log.follow(TransId::FIRST);
         let stop = stopped.stop_handle();
@@ -307,7 +308,7 @@ fn a_sync_that_fails_is_told_to_all_that_wait_and_to_all_that_come() {
         let world = World::new(options());
         world.disk.fail_sync_next();
         join(vec![world.producer(1, 2), world.producer(2, 2)]);
-        assert!(matches!(world.log.append(TYPE, b"later"), Err(Error::Poisoned(_))));
+        assert_matches!(world.log.append(TYPE, b"later"), Err(Error::Poisoned(_)));
         drop(ownership::lock(&world.disk.disk()).expect("a log that has failed is unlocked"));
         assert_eq!(world.acknowledged().len(), 1, "that sync failed, and nothing may be trusted after it");
         world.assert_kept(&world.acknowledged());

@@ -183,8 +183,7 @@ impl FieldIds {
 
     /// Checks that the sequence of column lists has no gap.
     pub(crate) fn ensure_no_gap(&self, store: &Store) -> Result<(), Error> {
-        let list_number =
-            |name: &String| name.strip_prefix("columns-")?.strip_suffix(".json")?.parse::<u64>().ok();
+        let list_number = |name: &String| name.strip_circumfix("columns-", ".json")?.parse::<u64>().ok();
         let highest = store.place().list("manifests", "columns")?.iter().filter_map(list_number).max();
         let next_name = object_name(self.lists_read + 1);
         match highest.filter(|highest| *highest > self.lists_read + 1) {

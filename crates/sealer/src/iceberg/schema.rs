@@ -76,7 +76,7 @@ fn type_of(field: &Field) -> Value {
 /// Returns the Iceberg type for a type name as the store's column lists (`columns-<n>.json`) spell it. `element` is
 /// the field id of a list's element. Iceberg has no unsigned integers, and no timestamps finer than microseconds.
 fn iceberg_type(name: &str, element: Option<u32>) -> Value {
-    if let Some(items) = name.strip_prefix("list(").and_then(|rest| rest.strip_suffix(')')) {
+    if let Some(items) = name.strip_circumfix("list(", ')') {
         let items = iceberg_type(items, None);
         return json!({"type": "list", "element-id": element.unwrap_or(0), "element": items, "element-required": false});
     }

@@ -37,7 +37,7 @@ impl DecimalMark {
         let text = text.trim();
         // Accountants write `5-` and `(5)`.
         let negated_text = text.strip_prefix(['-', '\u{2212}']).or_else(|| text.strip_suffix('-'));
-        let negated_text = negated_text.or_else(|| text.strip_prefix('(')?.strip_suffix(')'));
+        let negated_text = negated_text.or_else(|| text.strip_circumfix('(', ')'));
         let unsigned = negated_text.or_else(|| text.strip_prefix('+')).unwrap_or(text);
 
         let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));

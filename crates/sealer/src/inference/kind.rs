@@ -72,7 +72,7 @@ impl FromStr for Kind {
     fn from_str(text: &str) -> Result<Kind, String> {
         let name = text.to_ascii_lowercase().replace(' ', "");
         let decimal = || {
-            let numbers = name.strip_prefix("decimal(")?.strip_suffix(')')?;
+            let numbers = name.strip_circumfix("decimal(", ')')?;
             let (digits, scale) = numbers.split_once(',').unwrap_or((numbers, "0"));
             let digits = digits.parse().ok()?;
             let scale = scale.parse().ok()?;

@@ -312,6 +312,8 @@ fn named_block(fields: &[JsonPath], document: &Document<'_>) -> Result<u64, Stri
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn plan(numbering: &str) -> Plan {
@@ -376,7 +378,7 @@ mod tests {
                 .is_some()
         });
         assert_eq!(misfits.collect::<Vec<_>>(), [false, true, false, true, true]);
-        assert!(matches!(cursor.halt, Some(Halt::ParentDiffers { block: 9, .. })));
+        assert_matches!(cursor.halt, Some(Halt::ParentDiffers { block: 9, .. }));
     }
 
     #[test]

@@ -92,8 +92,7 @@ impl Type {
     /// Returns the type with one of the [names](Type::names).
     pub(crate) fn of_name(name: &str) -> Option<Type> {
         let name = name.trim();
-        let items =
-            name.strip_prefix("list").and_then(|rest| rest.trim().strip_prefix('(')?.strip_suffix(')'));
+        let items = name.strip_prefix("list").and_then(|rest| rest.trim().strip_circumfix('(', ')'));
         if let Some(items) = items {
             // Most engines have no type for lists of lists. `json` can hold them.
             return Type::of_name(items)
@@ -210,8 +209,7 @@ impl Decimal {
 
     /// Parses the name of a type: `decimal(38, 0)` or `decimal(38)`.
     pub(crate) fn of_name(name: &str) -> Option<Decimal> {
-        let numbers =
-            name.trim().strip_prefix("decimal")?.trim_start().strip_prefix('(')?.strip_suffix(')')?;
+        let numbers = name.trim().strip_prefix("decimal")?.trim_start().strip_circumfix('(', ')')?;
         let (precision, scale) = numbers.split_once(',').unwrap_or((numbers, "0"));
         let decimal =
             Decimal { precision: precision.trim().parse().ok()?, scale: scale.trim().parse().ok()? };

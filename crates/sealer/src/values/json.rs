@@ -547,6 +547,8 @@ pub(crate) fn find_special(bytes: &[u8]) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use host::sim::Random;
     use serde_json::Value;
 
@@ -611,7 +613,7 @@ mod tests {
     fn texts_and_keys_without_escapes_are_not_copied() {
         let Ok(Json::Map(map)) = Json::parse(br#"{"a":"b","c":"\n"}"#) else { panic!("a map") };
         let [(a, Json::Text(b)), (_, Json::Text(c))] = map.as_slice() else { panic!("two texts") };
-        assert!(matches!((a, b, c), (Cow::Borrowed("a"), Cow::Borrowed("b"), Cow::Owned(_))));
+        assert_matches!((a, b, c), (Cow::Borrowed("a"), Cow::Borrowed("b"), Cow::Owned(_)));
     }
 
     const WORDS: [&str; 16] = [

@@ -1,5 +1,6 @@
 //! Tests that a sealer with a backlog builds the next chunk while it publishes one, and that this changes no chunk.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
@@ -47,7 +48,7 @@ fn one_ahead(world: &World, log: &Log) -> (Sealer, Receiver<String>) {
     let scratch = Scratch::default().guarded_by(Arc::new(Jobs(sender)));
     let sealer = Sealer::open_on(plan(2), source, &world.memory.store(), &world.time.clock()).unwrap();
     let mut sealer = sealer.trusting_store().with_scratch(&scratch);
-    assert!(matches!(sealer.step(), Ok(Step::Sealed(_))));
+    assert_matches!(sealer.step(), Ok(Step::Sealed(_)));
     assert_eq!([(); 2].map(|()| jobs.recv_timeout(Duration::from_mins(1)).unwrap()), ["seal-1", "seal-3"]);
     (sealer, jobs)
 }
@@ -102,7 +103,7 @@ fn a_chunk_is_made_again_if_another_sealer_has_moved_its_beginning() {
     append(&copy, "abc");
     let (sealer, _) = one_ahead(&world, &log);
     let rival = Sealer::open_on(plan(1), Source::Writer(copy), &world.memory.store(), &other.time.clock());
-    assert!(matches!(rival.unwrap().step(), Ok(Step::Sealed(_))));
+    assert_matches!(rival.unwrap().step(), Ok(Step::Sealed(_)));
     // The chunk that it has made ends with the same record as the one that is due now.
     assert_eq!(sealer.to_end().seal_all().unwrap().len(), 1);
     assert_eq!(chunks_of(&world.memory), one_by_one("abcd", &[2, 1, 1]));

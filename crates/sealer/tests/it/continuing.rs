@@ -1,6 +1,7 @@
 //! Tests a store that another log continues, in the cases that the end-to-end simulation does not cover: stores of
 //! earlier versions, data loss, and logs that must not continue the store.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use chunk_store::{Role, open_consumer};
@@ -68,7 +69,7 @@ fn only_the_log_that_was_named_continues_the_store() {
     append(&log, "x y z");
     append(&stranger, "p");
     assert!(is_refused(&world, &plan, &log));
-    assert!(matches!(go_on(&world, &plan, &log, 2, false), Err(Error::Plan { .. })), "x would be lost");
+    assert_matches!(go_on(&world, &plan, &log, 2, false), Err(Error::Plan { .. }), "x would be lost");
     let continued = go_on(&world, &plan, &log, 0, false).unwrap();
     assert_eq!((continued.is_changed, continued.first_in_store.get(), continued.unsealed), (true, 5, 3));
     assert!(!go_on(&world, &plan, &log, 0, false).unwrap().is_changed);
@@ -91,7 +92,7 @@ fn a_store_without_notes_asks_where_the_log_begins() {
     let new = beside(&world, 2);
     let log = new.log();
     append(&log, "x y z");
-    assert!(matches!(go_on(&world, &plan, &log, 0, false), Err(Error::Plan { key, .. }) if key == "from"));
+    assert_matches!(go_on(&world, &plan, &log, 0, false), Err(Error::Plan { key, .. }) if key == "from");
     assert!(go_on(&world, &plan, &log, 5, false).is_err());
     go_on(&world, &plan, &log, 1, false).unwrap();
     new.sealer(&plan, &log).seal_all().unwrap();
@@ -121,9 +122,7 @@ fn a_person_says_whether_a_log_that_looks_alike_has_the_same_records() {
         let (world, _old) = sealed(&plan);
         let twin = beside(&world, 2).log();
         append(&twin, "a b c d e");
-        assert!(
-            matches!(go_on(&world, &plan, &twin, 0, false), Err(Error::Plan { key, .. }) if key == "from")
-        );
+        assert_matches!(go_on(&world, &plan, &twin, 0, false), Err(Error::Plan { key, .. }) if key == "from");
         go_on(&world, &plan, &twin, from, false).unwrap();
         assert_eq!(table(&world, &plan, &twin), expected);
     }
@@ -151,10 +150,10 @@ fn records_that_were_trimmed_by_force_are_given_up_only_on_request() {
     append(&log, "e f g h");
     log.trim_before(TransId::new(7).unwrap()).unwrap();
     let mut sealer = world.sealer(&plan, &log);
-    assert!(matches!(sealer.step(), Err(Error::Halted(Halt::TrimmedUnsealed { .. }))));
-    assert!(matches!(go_on(&world, &plan, &log, 0, false), Err(Error::Halted(Halt::TrimmedUnsealed { .. }))));
+    assert_matches!(sealer.step(), Err(Error::Halted(Halt::TrimmedUnsealed { .. })));
+    assert_matches!(go_on(&world, &plan, &log, 0, false), Err(Error::Halted(Halt::TrimmedUnsealed { .. })));
     assert_eq!(go_on(&world, &plan, &log, 0, true).unwrap().lost, TransId::new(5).zip(TransId::new(6)));
-    assert!(matches!(sealer.step(), Ok(Step::Sealed(_))));
+    assert_matches!(sealer.step(), Ok(Step::Sealed(_)));
     assert_eq!(table(&world, &plan, &log), "a b c d g h");
 }
 
@@ -217,7 +216,7 @@ fn a_log_whose_blocks_are_sealed_already_does_not_continue_in_silence() {
     append(&old, r#"{"n":1} {"n":2} {"n":3}"#);
     world.sealer(&stops, &old).to_end().seal_all().unwrap();
     append(&new, r#"{"n":2,"again":true} {"n":4}"#);
-    assert!(matches!(go_on(&world, &stops, &new, 0, false), Err(Error::Plan { key, .. }) if key == "late"));
+    assert_matches!(go_on(&world, &stops, &new, 0, false), Err(Error::Plan { key, .. }) if key == "late");
     let rejects = Plan { late: Late::Reject, ..stops.clone() };
     assert_eq!(go_on(&world, &rejects, &new, 0, false).unwrap().first_late, TransId::new(1));
     go_on(&world, &stops, &new, 2, true).unwrap();

@@ -1,6 +1,7 @@
 //! Tests a store that has lost objects, or that a race has corrupted: checks report the damage, and no program writes
 //! over it.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -130,7 +131,7 @@ fn a_store_that_a_race_has_ruined_is_repaired_and_other_damage_is_left_alone() {
 
     // As after a repair that was killed between its two writes.
     world.memory.set(&manifest(5), loser.encode());
-    assert!(matches!(repair(&store, UnfinishedRepair::Refuse), Err(Error::Store { .. })));
+    assert_matches!(repair(&store, UnfinishedRepair::Refuse), Err(Error::Store { .. }));
     assert_eq!(repair(&store, UnfinishedRepair::Finish).unwrap(), Some(aside));
 
     world.memory.set(&manifest(4), "garbled");

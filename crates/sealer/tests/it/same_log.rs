@@ -1,5 +1,6 @@
 //! Tests which logs may continue a store: the sealed one and its copies, but no other log that looks alike.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -54,7 +55,7 @@ fn a_log_that_ends_with_an_equal_record_is_another_one() {
     // Earlier versions left no notes about the log, so only the bytes of the records can be compared.
     world.memory.remove_notes();
     let accepted = go_on(&world, &plan, &alike);
-    assert!(matches!(accepted, Ok(Step::Sealed(_))), "{accepted:?}");
+    assert_matches!(accepted, Ok(Step::Sealed(_)), "{accepted:?}");
 }
 
 #[test]
@@ -63,7 +64,7 @@ fn a_log_without_its_sealed_records_is_known_all_the_same() {
     let (world, log) = sealed(&plan);
     assert_eq!(log.first(), None, "all was trimmed");
     heartbeats(&log, 2);
-    assert!(matches!(world.sealer(&plan, &log).step(), Ok(Step::Sealed(_))));
+    assert_matches!(world.sealer(&plan, &log).step(), Ok(Step::Sealed(_)));
     let refused = go_on(&world, &plan, &|other| {
         let log = other.log();
         heartbeats(&log, 12);
@@ -103,7 +104,7 @@ fn an_imported_log_goes_on_with_the_store_of_the_old_one() {
         new
     };
     let step = go_on(&world, &plan, &imported);
-    assert!(matches!(step, Ok(Step::Sealed(_))), "{step:?}");
+    assert_matches!(step, Ok(Step::Sealed(_)), "{step:?}");
     heartbeats(&log, 2);
     let refused = world.sealer(&plan, &log).step();
     assert!(is_refused(&refused), "the copy has gone its own way: {refused:?}");
@@ -120,11 +121,11 @@ fn a_record_that_took_the_place_of_an_equal_one_was_not_sealed() {
         sealer::Sealer::open_on(plan.clone(), source, &world.memory.store(), &world.time.clock()).unwrap()
     };
     heartbeats(&log, 2);
-    assert!(matches!(by_reader().step(), Ok(Step::Sealed(_))));
+    assert_matches!(by_reader().step(), Ok(Step::Sealed(_)));
     log.truncate_after(TransId::new(10)).unwrap();
     heartbeats(&log, 4);
     let refused = by_reader().step();
-    assert!(matches!(refused, Err(Error::Halted(_))), "{refused:?}");
+    assert_matches!(refused, Err(Error::Halted(_)), "{refused:?}");
 }
 
 #[tokio::test]

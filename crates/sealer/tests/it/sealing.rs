@@ -1,6 +1,7 @@
 //! Tests of what is sealed and when, and that a sealed chunk does not change. Random sequences are in
 //! `model`.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use rtrans::{Batch, TransId, TypeNo};
@@ -41,7 +42,7 @@ fn the_age_of_the_first_record_ends_a_chunk() {
     let mut sealer = world.sealer(&plan, &log);
     assert_eq!(sealer.step().unwrap(), Step::Waiting { records: 1 });
     world.time.set_wall(world.time.clock().wall() + Duration::from_mins(10));
-    assert!(matches!(sealer.step().unwrap(), Step::Sealed(_)));
+    assert_matches!(sealer.step().unwrap(), Step::Sealed(_));
 }
 
 #[test]
@@ -104,7 +105,7 @@ fn what_is_not_final_is_not_sealed_and_what_is_sealed_is_final() {
     let mut sealer = world.sealer(&plan, &log);
     assert_eq!(sealer.seal_all().unwrap().len(), 3);
     log.truncate_after(Some(id(3))).unwrap();
-    assert!(matches!(log.truncate_after(Some(id(2))), Err(rtrans::Error::Finalized { .. })));
+    assert_matches!(log.truncate_after(Some(id(2))), Err(rtrans::Error::Finalized { .. }));
     log.append(TypeNo(1), b"b").unwrap();
     log.append(TypeNo(1), b"c").unwrap();
     assert_eq!(sealer.seal_all().unwrap(), []);
@@ -156,7 +157,7 @@ fn a_block_with_another_parent_stops_the_line_until_it_is_rolled_back() {
     log.append(TypeNo(1), br#"{"h":"c","p":"b"}"#).unwrap();
     for _ in 0..2 {
         let halted = sealer.step();
-        assert!(matches!(&halted, Err(Error::Halted(Halt::ParentDiffers { block: 1, .. }))), "{halted:?}");
+        assert_matches!(&halted, Err(Error::Halted(Halt::ParentDiffers { block: 1, .. })), "{halted:?}");
     }
     log.truncate_after(Some(id(1))).unwrap();
     log.append(TypeNo(1), br#"{"h":"b","p":"a"}"#).unwrap();
@@ -178,7 +179,7 @@ fn another_log_is_not_sealed_behind_what_was_sealed() {
     world.sealer(&plan, &log).seal_all().unwrap();
     let mixed = World { memory: world.memory.clone(), ..other };
     let halted = mixed.sealer(&plan, &stranger).step();
-    assert!(matches!(halted, Err(Error::Halted(Halt::LogDiffers { .. }))), "{halted:?}");
+    assert_matches!(halted, Err(Error::Halted(Halt::LogDiffers { .. })), "{halted:?}");
 }
 
 #[test]
@@ -190,7 +191,7 @@ fn a_store_that_lost_its_manifests_stops_the_line() {
     world.sealer(&plan, &log).seal_all().unwrap();
     let empty = World { memory: crate::world::Memory::default(), ..world };
     let halted = empty.sealer(&plan, &log).step();
-    assert!(matches!(halted, Err(Error::Halted(Halt::StoreBehind { sealed: None, .. }))), "{halted:?}");
+    assert_matches!(halted, Err(Error::Halted(Halt::StoreBehind { sealed: None, .. })), "{halted:?}");
 }
 
 #[test]
@@ -240,10 +241,10 @@ fn a_second_sealer_of_the_same_records_repeats_or_goes_on_behind() {
     }
     let mut one = world.sealer(&first, &log);
     let mut two = world.sealer(&second, &log);
-    assert!(matches!(one.step().unwrap(), Step::Sealed(_)));
-    assert!(matches!(two.step().unwrap(), Step::Sealed(chunk) if chunk.first_transid == 3));
-    assert!(matches!(one.step().unwrap(), Step::Sealed(chunk) if chunk.first_transid == 6));
-    assert!(matches!(world.try_sealer(&first, &log), Err(Error::Log(rtrans::Error::Locked { .. }))));
+    assert_matches!(one.step().unwrap(), Step::Sealed(_));
+    assert_matches!(two.step().unwrap(), Step::Sealed(chunk) if chunk.first_transid == 3);
+    assert_matches!(one.step().unwrap(), Step::Sealed(chunk) if chunk.first_transid == 6);
+    assert_matches!(world.try_sealer(&first, &log), Err(Error::Log(rtrans::Error::Locked { .. })));
 }
 
 #[test]
@@ -273,10 +274,10 @@ fn damaged_files_are_noticed_before_the_manifest_is_written() {
     world.memory.set(&name, "something else");
     let store = world.memory.store();
     let mut reading = sealer::Reading::new(&store, None, 0..9);
-    assert!(matches!(reading.next_within(Duration::ZERO), Err(Error::Damaged { .. })));
+    assert_matches!(reading.next_within(Duration::ZERO), Err(Error::Damaged { .. }));
     let manifest = world.memory.object("manifests/00000000000000000001.json");
     world.memory.set("manifests/00000000000000000002.json", manifest);
-    assert!(matches!(sealer.step(), Err(Error::Damaged { .. })));
+    assert_matches!(sealer.step(), Err(Error::Damaged { .. }));
 }
 
 #[test]
@@ -312,10 +313,10 @@ fn a_file_that_the_store_garbles_gets_no_manifest_and_nothing_is_trimmed() {
     // The first call lists the manifests, the next four look for the column numbers and write them, then
     // comes the file.
     world.memory.go_wrong(5, Wrong::Garbled);
-    assert!(matches!(sealer.step(), Err(Error::Damaged { .. })));
+    assert_matches!(sealer.step(), Err(Error::Damaged { .. }));
     assert!(world.memory.names().iter().all(|name| !name.starts_with("manifests/0")));
     assert_eq!(log.first(), Some(id(1)));
-    assert!(matches!(sealer.step().unwrap(), Step::Sealed(_)));
+    assert_matches!(sealer.step().unwrap(), Step::Sealed(_));
     assert_eq!(log.first(), None);
 }
 
@@ -339,7 +340,7 @@ fn a_sealer_that_comes_second_says_so_and_goes_on_behind_the_first() {
     let mut sealer = second.sealer(&fewer, &logs[1]);
     assert_eq!(sealer.step().unwrap(), Step::Overtaken);
     assert_eq!(logs[1].first(), Some(id(4)));
-    assert!(matches!(sealer.step().unwrap(), Step::Sealed(chunk) if chunk.first_transid == 4));
+    assert_matches!(sealer.step().unwrap(), Step::Sealed(chunk) if chunk.first_transid == 4);
     assert_eq!(records(&second.read(&fewer, None, 0..9)).len(), 5);
 }
 
@@ -361,7 +362,7 @@ fn a_rollback_between_two_steps_is_noticed_before_a_block_is_divided() {
     }
     assert_eq!(sealer.step().unwrap(), Step::Waiting { records: 1 });
     append(7);
-    assert!(matches!(sealer.step().unwrap(), Step::Sealed(chunk) if chunk.last_transid == 3));
+    assert_matches!(sealer.step().unwrap(), Step::Sealed(chunk) if chunk.last_transid == 3);
 }
 
 #[test]
@@ -388,5 +389,5 @@ fn why_says_how_far_sealing_is_and_what_stops_it_beside_a_sealer() {
     assert_eq!(why().state, SealState::Waiting);
     log.truncate_after(Some(id(2))).unwrap();
     world.memory.remove_manifests();
-    assert!(matches!(why().state, SealState::Halted(Halt::StoreBehind { .. })));
+    assert_matches!(why().state, SealState::Halted(Halt::StoreBehind { .. }));
 }

@@ -1,5 +1,7 @@
 //! Tests a table with an inferred schema across chunks, compactions, pins (type overrides) and store failures.
 
+use std::assert_matches;
+
 use host::sim::{Random, SimDisk, repetitions};
 use rtrans::{Log, TransId, TypeNo};
 use sealer::{
@@ -289,7 +291,7 @@ fn a_store_keeps_the_kind_of_columns_that_it_began_with() {
         let (world, log) = with_orders(5);
         world.sealer(first, &log).step().unwrap();
         let refused = world.sealer(second, &log).step();
-        assert!(matches!(&refused, Err(Error::Plan { key, .. }) if key == "table.columns"), "{refused:?}");
+        assert_matches!(&refused, Err(Error::Plan { key, .. }) if key == "table.columns", "{refused:?}");
     }
 }
 
@@ -348,6 +350,6 @@ fn a_chunk_with_the_schema_of_a_later_version_is_not_given_up() {
 
     let names = world.memory.names();
     let error = accept_loss(&world.memory.store(), &world.time.clock()).unwrap_err();
-    assert!(matches!(error, Error::NewerFormat { .. }), "{error}");
+    assert_matches!(error, Error::NewerFormat { .. }, "{error}");
     assert_eq!(world.memory.names(), names);
 }

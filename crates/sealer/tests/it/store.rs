@@ -1,5 +1,6 @@
 //! Tests that a store is accepted only if its conditional put works: it must keep the first version of an object.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -56,11 +57,11 @@ fn a_store_that_lets_a_later_writer_replace_the_first_is_refused_before_the_firs
     let log = world.log();
     log.append(rtrans::TypeNo(1), b"a").unwrap();
     let store = Store::of("memory://careless", Arc::new(Careless(world.memory.clone())));
-    assert!(matches!(store.check(), Err(Error::StoreRefused { .. })));
+    assert_matches!(store.check(), Err(Error::StoreRefused { .. }));
     let source = Source::Writer(log);
     let mut sealer =
         Sealer::open_on(plan("[cut]\nrecords = 1"), source, &store, &world.time.clock()).unwrap();
-    assert!(matches!(sealer.step(), Err(Error::StoreRefused { .. })));
+    assert_matches!(sealer.step(), Err(Error::StoreRefused { .. }));
     assert_eq!(world.memory.names(), Vec::<String>::new());
 }
 
@@ -93,7 +94,7 @@ fn an_object_in_a_directory_survives_a_power_cut_whole_or_was_never_there() {
 #[test]
 fn a_wrong_url_is_an_error_of_the_plan() {
     for url in ["nonsense", "ftp://host/a", "file://host/a", "s3:///a", "s3://user@bucket/a"] {
-        assert!(matches!(Store::open(url), Err(Error::Plan { .. })), "{url}");
+        assert_matches!(Store::open(url), Err(Error::Plan { .. }), "{url}");
     }
 }
 

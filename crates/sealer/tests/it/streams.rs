@@ -1,5 +1,7 @@
 //! Tests realistic input: mixed record types, late and duplicate records, missing block numbers, and a log that ends.
 
+use std::assert_matches;
+
 use host::sim::Random;
 use rtrans::{Reader, TransId, TypeNo};
 use sealer::{Error, Halt, Line, Plan, Sealer, Source, Step};
@@ -70,7 +72,7 @@ fn late_records_stop_sealing_or_are_set_aside_as_the_plan_says() {
     let world = World::new(1);
     let log = appended(&world, &payloads);
     let halted = world.sealer(&stopping, &log).step();
-    assert!(matches!(halted, Err(Error::Halted(Halt::NumberFell { found: 5, least: 6, .. }))), "{halted:?}");
+    assert_matches!(halted, Err(Error::Halted(Halt::NumberFell { found: 5, least: 6, .. })), "{halted:?}");
     let plan = plan_with(&format!("late = 'reject'\n{BY_N}"), NUMBERS);
     world.sealer(&plan, &log).to_end().seal_all().unwrap();
     let tables: Vec<_> =
@@ -101,7 +103,7 @@ fn a_linked_block_that_comes_once_more_is_set_aside_with_all_that_is_said_of_it(
     assert_eq!(chunks.last().unwrap().last_hash.as_deref(), Some("b"));
     log.append(TypeNo(0), br#"{"n":7,"h":"d","p":"c"}"#).unwrap();
     let halted = world.sealer(&plan, &log).to_end().step();
-    assert!(matches!(halted, Err(Error::Halted(Halt::ParentDiffers { .. }))), "{halted:?}");
+    assert_matches!(halted, Err(Error::Halted(Halt::ParentDiffers { .. })), "{halted:?}");
 }
 
 #[test]
@@ -154,12 +156,13 @@ fn a_first_chunk_is_questioned_before_anything_is_written() {
                 assert!(what.contains(doubt), "{what}");
                 assert_eq!(world.memory.names(), <[String; 0]>::default());
                 assert_eq!(log.finalized().unwrap(), None, "the records can still be rolled back");
-                assert!(
-                    matches!(world.sealer(&plan, &log).step().unwrap(), Step::Sealed(_)),
+                assert_matches!(
+                    world.sealer(&plan, &log).step().unwrap(),
+                    Step::Sealed(_),
                     "unless it is told to"
                 );
             }
-            None => assert!(matches!(sealed, Ok(Step::Sealed(_))), "{kind}: {sealed:?}"),
+            None => assert_matches!(sealed, Ok(Step::Sealed(_)), "{kind}: {sealed:?}"),
         }
     }
 }
@@ -172,7 +175,7 @@ fn a_log_that_was_trimmed_begins_where_it_begins() {
     log.trim_before(TransId::new(4).unwrap()).unwrap();
     for _ in 0..2 {
         // The position of a sealer that has sealed nothing does not stop the next one.
-        assert!(matches!(world.sealer(&plan, &log).step().unwrap(), Step::Sealed(_) | Step::Waiting { .. }));
+        assert_matches!(world.sealer(&plan, &log).step().unwrap(), Step::Sealed(_) | Step::Waiting { .. });
     }
     let first = &world.memory.object("manifests/00000000000000000001.json");
     let first = sealer::Manifest::decode("1", first).unwrap();
@@ -219,7 +222,7 @@ fn a_column_keeps_its_type_and_its_spelling() {
         ("{ name = 'price', from = 'a', type = 'timestamp_s' }", "name of price"),
     ] {
         let refused = world.sealer(&table(column), &log).step();
-        assert!(matches!(&refused, Err(Error::Plan { key, .. }) if key.contains(part)), "{refused:?}");
+        assert_matches!(&refused, Err(Error::Plan { key, .. }) if key.contains(part), "{refused:?}");
     }
     // The same type with another unit in the records.
     let other = table("{ name = 'Price', from = 'a', type = 'timestamp_ms' }");

@@ -1,5 +1,6 @@
 //! Tests one blockchain in the logs of two machines, which are sealed into the same store.
 
+use std::assert_matches;
 use std::ops::Range;
 
 use rtrans::{Log, TransId, TypeNo};
@@ -92,7 +93,7 @@ fn a_log_that_has_not_seen_a_reorganisation_goes_on_once_it_was_rolled_back() {
     }
     let mut behind = machines[1].sealer(&plan, &logs[1]);
     let stopped = behind.step();
-    assert!(matches!(stopped, Err(Error::Halted(Halt::ParentDiffers { block: 8, .. }))), "{stopped:?}");
+    assert_matches!(stopped, Err(Error::Halted(Halt::ParentDiffers { block: 8, .. })), "{stopped:?}");
     let mut steps = Vec::new();
     let tell = |_: &_, step: &Result<Step, Error>| {
         if steps.is_empty() {
@@ -125,11 +126,11 @@ fn a_log_that_was_trimmed_goes_on_where_it_is_linked_and_is_told_where_it_is_not
     append(&logs[1], "two", 2..12);
     let record_of = |block: u64| TransId::new(block + 2).unwrap();
     logs[1].trim_before(record_of(8)).unwrap();
-    assert!(matches!(machines[1].sealer(&plan, &logs[1]).step().unwrap(), Step::Sealed(_)));
+    assert_matches!(machines[1].sealer(&plan, &logs[1]).step().unwrap(), Step::Sealed(_));
     append(&logs[1], "two", 12..20);
     logs[1].trim_before(record_of(14)).unwrap();
     let lost = machines[1].sealer(&plan, &logs[1]).step();
-    assert!(matches!(lost, Err(Error::Halted(Halt::TrimmedUnsealed { .. }))), "{lost:?}");
+    assert_matches!(lost, Err(Error::Halted(Halt::TrimmedUnsealed { .. })), "{lost:?}");
 }
 
 #[test]
@@ -141,7 +142,7 @@ fn without_links_between_blocks_another_log_is_refused() {
     machines[0].sealer(&plan, &logs[0]).seal_all().unwrap();
     append(&logs[1], "two", 2..12);
     let refused = machines[1].sealer(&plan, &logs[1]).step();
-    assert!(matches!(refused, Err(Error::Halted(Halt::LogDiffers { .. }))), "{refused:?}");
+    assert_matches!(refused, Err(Error::Halted(Halt::LogDiffers { .. })), "{refused:?}");
 }
 
 #[test]

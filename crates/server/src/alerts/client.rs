@@ -95,7 +95,7 @@ async fn beginning_of(mut response: Response) -> String {
     {
         body.extend_from_slice(&chunk);
     }
-    String::from_utf8_lossy(&body).into_owned()
+    String::from_utf8_lossy_owned(body)
 }
 
 /// Returns a response on one short line. A receiver may repeat the URL in any encoding, so each word of it is masked.

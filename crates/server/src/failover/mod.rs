@@ -7,7 +7,6 @@
 pub(crate) mod monitor;
 mod probing;
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -257,11 +256,7 @@ async fn run_standby(
 }
 
 /// Reloads a standby's credentials on SIGHUP, and its certificate whenever that is renewed.
-async fn reload_credentials(
-    credentials: &Credentials,
-    config: &ServerConfig,
-    hangups: &mut Signals,
-) -> Infallible {
+async fn reload_credentials(credentials: &Credentials, config: &ServerConfig, hangups: &mut Signals) -> ! {
     let notes = Notes::new(&config.settings);
     loop {
         if timeout(CERTIFICATE_POLL_INTERVAL, hangups.received()).await.is_err() {

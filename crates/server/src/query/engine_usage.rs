@@ -21,6 +21,6 @@ pub(super) fn cpu_time(pid: u32) -> Option<Duration> {
 /// that the allocator has kept.
 pub(super) fn data_bytes(pid: u32) -> Option<u64> {
     let status = read(pid, "status")?;
-    let kib = status.lines().find_map(|line| line.strip_prefix("VmData:")?.strip_suffix(" kB"))?;
+    let kib = status.lines().find_map(|line| line.strip_circumfix("VmData:", " kB"))?;
     Some(kib.trim().parse::<u64>().ok()? << 10)
 }

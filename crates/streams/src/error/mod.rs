@@ -194,6 +194,7 @@ impl Error {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::error::Error as _;
     use std::io::ErrorKind;
 
@@ -206,6 +207,6 @@ mod tests {
         let outer = Error::unavailable_because(format!("not saved: {error}"), error);
         assert_eq!(outer.to_string(), "not saved: no space");
         let source = outer.source().and_then(|source| source.downcast_ref::<Error>());
-        assert!(matches!(source, Some(Error::Io(error)) if error.kind() == ErrorKind::StorageFull));
+        assert_matches!(source, Some(Error::Io(error)) if error.kind() == ErrorKind::StorageFull);
     }
 }

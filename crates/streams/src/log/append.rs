@@ -194,6 +194,8 @@ fn split_first_frame(body: &[u8]) -> Option<(&[u8], &[u8])> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn records(form: BodyFormat, body: &[u8]) -> Option<Vec<Vec<u8>>> {
@@ -221,11 +223,11 @@ mod tests {
         let count =
             |lines| Append { format: BodyFormat::Lines, ..Append::new(vec![b'\n'; lines]) }.record_count();
         assert_eq!(count(RECORDS_MAX).unwrap(), RECORDS_MAX);
-        assert!(matches!(count(RECORDS_MAX + 1), Err(Error::TooLarge(_))));
+        assert_matches!(count(RECORDS_MAX + 1), Err(Error::TooLarge(_)));
         let count = |frames: usize| {
             Append { format: BodyFormat::Frames, ..Append::new(vec![0; 4 * frames]) }.record_count()
         };
         assert_eq!(count(RECORDS_MAX).unwrap(), RECORDS_MAX);
-        assert!(matches!(count(RECORDS_MAX + 1), Err(Error::TooLarge(_))));
+        assert_matches!(count(RECORDS_MAX + 1), Err(Error::TooLarge(_)));
     }
 }

@@ -178,6 +178,8 @@ impl IdempotencyCache {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::log::append::Append;
 
@@ -192,7 +194,7 @@ mod tests {
         let key = |key: &str, body: &[u8]| append_key(key, 1, body);
         let first = keys.get_or_insert(key("k", b"a"), &pools).unwrap();
         assert!(Arc::ptr_eq(&first, &keys.get_or_insert(key("k", b"a"), &pools).unwrap()));
-        assert!(matches!(keys.get_or_insert(key("k", b"b"), &pools), Err(Error::KeyReused)));
+        assert_matches!(keys.get_or_insert(key("k", b"b"), &pools), Err(Error::KeyReused));
         assert!(keys.get_or_insert(append_key("k", 2, b"a"), &pools).is_err());
         for number in 0..*CACHED_KEYS.end() {
             keys.get_or_insert(key(&number.to_string(), b"a"), &pools).unwrap();

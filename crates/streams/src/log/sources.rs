@@ -165,6 +165,8 @@ pub(crate) fn validate_parts(append: &Append) -> Result<(), Error> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use host::Clock;
     use host::sim::SimDisk;
 
@@ -240,10 +242,7 @@ mod tests {
         let fixture = Fixture::new();
         fixture.send(part(LoadMode::First, 0..3)).await.unwrap();
         for mode in [LoadMode::Resume, LoadMode::First, LoadMode::Again] {
-            assert!(matches!(
-                fixture.send(part(mode, 4..5)).await,
-                Err(Error::WrongLog(WrongLog::SourceGap))
-            ));
+            assert_matches!(fixture.send(part(mode, 4..5)).await, Err(Error::WrongLog(WrongLog::SourceGap)));
         }
         let grown = |shared| SourcePart {
             key: SourceKey([2; 40]),

@@ -313,6 +313,8 @@ impl StreamMetadata {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     const NOW: u64 = 1 << 40;
@@ -371,7 +373,7 @@ mod tests {
                 "{folder}"
             );
         }
-        assert!(matches!(StreamMetadata::decode(br#"{"version":6}"#), Err(DecodeError::Newer(_))));
+        assert_matches!(StreamMetadata::decode(br#"{"version":6}"#), Err(DecodeError::Newer(_)));
     }
 
     #[test]

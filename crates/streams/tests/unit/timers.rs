@@ -1,6 +1,7 @@
 //! Tests when a stream's health conditions appear and clear, using a manual clock. The tests run the steps of the
 //! background tasks themselves, and check each timeout just before and exactly at its deadline.
 
+use std::assert_matches;
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -357,7 +358,7 @@ fn a_record_that_follows_a_change_of_the_plan_is_not_sealed_with_the_old_plan() 
         is_pinned: Mutex::new(false),
     };
     world.configure(Arc::new(source), SealingMode::Local);
-    assert!(matches!(world.output().seal(), Ok(Some(sealer::Step::Waiting { .. }))));
-    assert!(matches!(world.output().seal(), Ok(Some(sealer::Step::Sealed(_)))));
+    assert_matches!(world.output().seal(), Ok(Some(sealer::Step::Waiting { .. })));
+    assert_matches!(world.output().seal(), Ok(Some(sealer::Step::Sealed(_))));
     assert_eq!(world.output().snapshot().unwrap().shape().unwrap().pins().len(), 1);
 }

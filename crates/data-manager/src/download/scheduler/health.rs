@@ -221,6 +221,8 @@ impl Health {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use proptest::prelude::*;
 
     use super::*;
@@ -246,7 +248,7 @@ mod tests {
     #[test]
     fn eight_failures_in_a_row_rest_the_source_and_seven_do_not() {
         let mut health = opened();
-        assert!(matches!(health.may_start(at(0)), Admission::NotBefore(until) if until <= at(500)));
+        assert_matches!(health.may_start(at(0)), Admission::NotBefore(until) if until <= at(500));
         let mut health = Health::default();
         for _ in 0..4 {
             for _ in 0..7 {

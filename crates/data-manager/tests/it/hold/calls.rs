@@ -1,5 +1,6 @@
 //! Tests the data manager as a worker uses it: downloads, finds, pins, deletions, restarts.
 
+use std::assert_matches;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -117,7 +118,7 @@ fn an_empty_file_with_another_digest_than_its_descriptor_says_is_not_published()
         let end = expect_event(&mut watch, "the end of its download", |event| {
             matches!(event, Event::Ready(_) | Event::Failed { .. })
         });
-        assert!(matches!(end, Event::Failed { .. }), "{digest}: {end:?}");
+        assert_matches!(end, Event::Failed { .. }, "{digest}: {end:?}");
         assert_eq!(hold.status(id(number)).unwrap().last_failure, Some(FailureKind::Damaged));
     }
 }

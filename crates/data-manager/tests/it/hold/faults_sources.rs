@@ -1,6 +1,7 @@
 //! Tests hostile and overloaded sources. Retry-After must be respected within limits, and mirrors must be
 //! used. No forbidden address may be contacted, and no credential may be shown.
 
+use std::assert_matches;
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -123,7 +124,7 @@ fn an_object_that_is_not_at_its_first_place_is_asked_for_at_the_next_at_once() {
         let mut watch = hold.watch();
         hold.download_chunk(stock.chunk(&world.origin, Said::Size)).unwrap();
         let outcomes = first_outcomes(&mut watch, &[stock.id()]);
-        assert!(matches!(outcomes.last(), Some(Event::Ready(_))), "{status}: {outcomes:?}");
+        assert_matches!(outcomes.last(), Some(Event::Ready(_)), "{status}: {outcomes:?}");
         assert_nothing_wrong(&hold, std::slice::from_ref(&stock));
         assert!(second.bytes_sent() >= stock.bytes_in_all(), "{status}");
     }

@@ -1,5 +1,7 @@
 //! Tests servers whose responses are odd, but have the right bytes. Their chunks arrive at the first attempt.
 
+use std::assert_matches;
+
 use data_manager::event::Event;
 use origin::{Fault, Plan};
 
@@ -136,8 +138,7 @@ fn an_encoded_body_is_refused_if_nothing_shows_that_it_is_the_file() {
         let mut watch = hold.watch();
         hold.download_chunk(stock[0].chunk(&world.origin, said)).unwrap();
         let last = first_outcomes(&mut watch, &[stock[0].id()]).pop();
-        assert!(
-            matches!(&last, Some(Event::Failed { reason, .. }) if reason.contains("Content-Encoding")),
+        assert_matches!(&last, Some(Event::Failed { reason, .. }) if reason.contains("Content-Encoding"),
             "{last:?}"
         );
     }

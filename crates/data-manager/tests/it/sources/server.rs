@@ -56,7 +56,7 @@ async fn serve(
             Err(_) => break,
         }
     }
-    let head = String::from_utf8_lossy(&head).into_owned();
+    let head = String::from_utf8_lossy_owned(head);
     seen.lock().unwrap_or_else(PoisonError::into_inner).push(head.clone());
     // The client may disconnect early, which some tests want.
     let _client_is_gone = socket.write_all(&answer(&head)).await;

@@ -1,6 +1,5 @@
 //! Copies a JetStream stream into a follower log, and promotes that log in a failover.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use async_nats::jetstream::Message;
@@ -33,7 +32,7 @@ impl Replica {
     ///
     /// # Errors
     /// Any permanent error. Transient errors are retried.
-    pub(crate) async fn run(&mut self) -> Result<Infallible, Error> {
+    pub(crate) async fn run(&mut self) -> Result<!, Error> {
         loop {
             // No JetStream stream reaches sequence `u64::MAX`, so `receive_up_to` returns only on an error.
             self.receive_up_to(u64::MAX).await?;

@@ -1,6 +1,5 @@
 //! Publishes the records of a log to a JetStream stream.
 
-use std::convert::Infallible;
 use std::error::Error as _;
 use std::path::Path;
 use std::time::Duration;
@@ -61,7 +60,7 @@ impl Relay {
     ///
     /// # Errors
     /// Any permanent error. Transient errors are retried with exponential backoff.
-    pub(crate) async fn run(&mut self) -> Result<Infallible, Error> {
+    pub(crate) async fn run(&mut self) -> Result<!, Error> {
         let mut backoff = BACKOFF_MIN;
         loop {
             let before = self.consumer.position();
@@ -75,7 +74,7 @@ impl Relay {
     }
 
     /// Publishes records from the current end of the stream, until an error occurs.
-    async fn send(&mut self) -> Result<Infallible, Error> {
+    async fn send(&mut self) -> Result<!, Error> {
         let context = match &self.context {
             Some(context) => context.clone(),
             None => self.context.insert(self.cluster.connect().await?).clone(),

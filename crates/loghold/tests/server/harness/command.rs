@@ -114,7 +114,7 @@ impl Process {
             })
         });
         let stdout = String::from_utf8_lossy(&raw_stdout).into_owned();
-        let stderr = String::from_utf8_lossy(&stderr).into_owned();
+        let stderr = String::from_utf8_lossy_owned(stderr);
         assert!(
             status.code().is_some_and(|code| codes.contains(&code)),
             "loghold {}\n{status} instead of {codes:?}\nstdout: {stdout:.2000}\nstderr: {stderr}",

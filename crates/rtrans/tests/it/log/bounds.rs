@@ -1,6 +1,8 @@
 //! Tests the limits of a log: unwritten bytes, sizes of records and batches, parameters. Also tests its
 //! counters.
 
+use std::assert_matches;
+
 use super::*;
 use rtrans::WhenFull;
 
@@ -13,7 +15,7 @@ fn an_append_that_finds_too_much_on_its_way_is_refused_and_works_when_that_is_wr
     let ticket = log.append_async(TypeNo(1), &[7; 500]).unwrap();
     for _ in 0..2 {
         let refused = log.append_async(TypeNo(1), &[8; 8000]).unwrap_err();
-        assert!(matches!(refused, Error::Full { in_flight_bytes_max: 8192 }), "{refused}");
+        assert_matches!(refused, Error::Full { in_flight_bytes_max: 8192 }, "{refused}");
         assert!(refused.is_transient());
     }
     assert_eq!(ticket.wait().unwrap().first, Some(id(1)));
@@ -28,7 +30,7 @@ fn a_batch_that_is_larger_than_records_and_batches_may_be_is_refused_whole() {
     let log = Log::open_on(&sim.disk(), &Clock::system(), options).unwrap();
     let record = vec![7; 1 << 20];
     let batch = (0..4).fold(Batch::new(), |batch, _| batch.push(TypeNo(1), &record));
-    assert!(matches!(log.append_batch(&batch), Err(Error::TooLarge { .. })));
+    assert_matches!(log.append_batch(&batch), Err(Error::TooLarge { .. }));
     assert_eq!(log.append(TypeNo(1), &record).unwrap(), id(1));
 }
 
@@ -72,7 +74,7 @@ fn other_parameters_are_refused_with_both_values_and_change_nothing() {
             for part in [name.to_owned(), found.to_string(), given.to_string()] {
                 assert!(told.contains(&part), "{part} is not told: {told}");
             }
-            assert!(matches!(refused, Error::BadParameters { .. }), "{told}");
+            assert_matches!(refused, Error::BadParameters { .. }, "{told}");
             let left = sim.files().unwrap();
             assert!(
                 files.iter().filter(|(path, _)| path != Path::new("LOCK")).all(|file| left.contains(file))

@@ -1,5 +1,6 @@
 //! Tests that closing a log, or its failure, ends everything, and that it can be opened again at once.
 
+use std::assert_matches;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -114,7 +115,7 @@ fn a_closed_log_can_be_opened_again_while_its_old_handles_live_and_write_nothing
         assert!(unnoted.next_batch(99).is_err());
         drop((known, unnoted, old));
         assert!(sim.files().unwrap() == before, "an old handle has written");
-        assert!(matches!(new.consumer("known"), Err(Error::Locked { .. })));
+        assert_matches!(new.consumer("known"), Err(Error::Locked { .. }));
         fill(&new, 1);
     }
 }
@@ -166,16 +167,12 @@ fn a_commit_does_not_move_a_consumer_back_unless_a_rollback_has() {
         let mut consumer = reader.consumer("c").unwrap();
         consumer.commit(id(8)).unwrap();
         consumer.commit(id(8)).unwrap();
-        assert!(
-            matches!(consumer.commit(id(3)), Err(Error::Backwards { position, .. }) if position == id(8))
-        );
+        assert_matches!(consumer.commit(id(3)), Err(Error::Backwards { position, .. }) if position == id(8));
         assert!(consumer.commit_async(id(3)).is_err());
         assert_eq!(log.consumers().unwrap()[0].position, Some(id(8)));
         log.truncate_after(Some(id(4))).unwrap();
         fill(&log, 2);
-        assert!(
-            matches!(consumer.commit(id(3)), Err(Error::Backwards { position, .. }) if position == id(4))
-        );
+        assert_matches!(consumer.commit(id(3)), Err(Error::Backwards { position, .. }) if position == id(4));
         consumer.commit(id(5)).unwrap();
         consumer.reset(Some(id(3))).unwrap();
         assert_eq!(log.consumers().unwrap()[0].position, Some(id(3)));
@@ -189,7 +186,7 @@ fn a_commit_that_found_no_room_does_not_stand_in_the_way_of_a_lower_one() {
     fill(&log, 9);
     let mut consumer = log.reader().consumer("c").unwrap();
     sim.capacity(0);
-    assert!(matches!(consumer.commit_async(id(8)).unwrap().wait(), Err(Error::DiskFull(_))));
+    assert_matches!(consumer.commit_async(id(8)).unwrap().wait(), Err(Error::DiskFull(_)));
     sim.capacity(1 << 20);
     consumer.commit(id(3)).unwrap();
     assert_eq!(log.consumers().unwrap()[0].position, Some(id(3)));

@@ -1,6 +1,8 @@
 //! Tests consumers of other processes next to a writer that stays open, with rollbacks, trims and restored
 //! backups.
 
+use std::assert_matches;
+
 use host::sim::SimDisk;
 use host::{Clock, Disk};
 use rtrans::{
@@ -179,7 +181,7 @@ fn a_consumer_that_is_removed_holds_nothing_back_and_may_come_again() {
         assert!(!reader.remove_consumer("backend").unwrap());
         log.consumer("backend").unwrap().commit(id(5)).unwrap();
         let held = log.consumer("backend").unwrap();
-        assert!(matches!(reader.remove_consumer("backend"), Err(Error::Locked { .. })));
+        assert_matches!(reader.remove_consumer("backend"), Err(Error::Locked { .. }));
         drop(held);
         assert!(reader.remove_consumer("backend").unwrap());
         assert_eq!((log.consumers().unwrap(), reader.consumers().unwrap()), (vec![], vec![]));

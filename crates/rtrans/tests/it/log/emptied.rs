@@ -1,5 +1,7 @@
 //! Tests logs that begin after record 1, and those that a trim has emptied.
 
+use std::assert_matches;
+
 use super::*;
 
 /// Returns a log with the records from `first` to 20.
@@ -42,9 +44,9 @@ fn an_append_after_the_last_record_works_on_an_emptied_log() {
                 drop(log);
                 log = open_with(&sim.disk(), &options);
             }
-            assert!(matches!(log.append_if(Some(id(19)), TypeNo(1), b""), Err(Error::Conflict { .. })));
+            assert_matches!(log.append_if(Some(id(19)), TypeNo(1), b""), Err(Error::Conflict { .. }));
             assert_eq!(log.append_if(log.last(), TypeNo(1), b"").unwrap(), id(21));
-            assert!(matches!(log.append_if(None, TypeNo(1), b""), Err(Error::Conflict { .. })));
+            assert_matches!(log.append_if(None, TypeNo(1), b""), Err(Error::Conflict { .. }));
         }
         let log = trimmed(&SimDisk::new(1).disk(), &options, 21);
         assert_eq!(log.append_if(log.next_id().previous(), TypeNo(1), b"").unwrap(), id(21));
@@ -135,9 +137,7 @@ fn a_consumer_without_a_commit_learns_of_a_forced_trim_until_it_is_reset() {
             log.consumer("slow").unwrap().reset(None).unwrap();
             fill(&log, 5);
             log.trim_before(id(21)).unwrap();
-            assert!(
-                matches!(next_of(log.reader(), "slow"), Err(Error::Trimmed { first }) if first == id(21))
-            );
+            assert_matches!(next_of(log.reader(), "slow"), Err(Error::Trimmed { first }) if first == id(21));
             log.consumer("slow").unwrap().reset(None).unwrap();
             assert_eq!(next_of(log.reader(), "slow").unwrap(), Some(21));
         }

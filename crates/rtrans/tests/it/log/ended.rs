@@ -1,5 +1,6 @@
 //! Tries every public call of a log, its reader and its consumers after each way in which the log can end.
 
+use std::assert_matches;
 use std::fmt::Debug;
 use std::time::SystemTime;
 
@@ -177,7 +178,7 @@ impl Handles {
         drop(self);
         fill(&later, 1);
         assert_eq!(ids(&later).len(), 14);
-        assert!(matches!(later.consumer("used"), Err(Error::Locked { .. })));
+        assert_matches!(later.consumer("used"), Err(Error::Locked { .. }));
     }
 }
 
@@ -237,7 +238,7 @@ fn a_follower_that_gets_the_failure_can_open_the_log_at_once() {
         sim.fail_sync_next();
         std::thread::scope(|scope| {
             scope.spawn(|| log.append(TYPE, b"lost").unwrap_err());
-            assert!(matches!(log.follow(id(2)).next(), Some(Err(Error::Poisoned(_)))));
+            assert_matches!(log.follow(id(2)).next(), Some(Err(Error::Poisoned(_))));
             open_with(&sim.disk(), &options).consumer("c").unwrap();
         });
     }

@@ -1,6 +1,8 @@
 //! Tests how records disappear: by rollbacks, trims and retention. The positions of consumers decide what may
 //! go.
 
+use std::assert_matches;
+
 use super::*;
 
 #[test]
@@ -10,7 +12,7 @@ fn a_rollback_takes_records_back_and_others_take_their_ids() {
     fill(&log, 200);
     log.consumer("ahead").unwrap().commit(id(180)).unwrap();
     log.finalize(id(120)).unwrap();
-    assert!(matches!(log.truncate_after(Some(id(119))), Err(Error::Finalized { upto }) if upto == id(120)));
+    assert_matches!(log.truncate_after(Some(id(119))), Err(Error::Finalized { upto }) if upto == id(120));
     log.truncate_after(Some(id(150))).unwrap();
     assert_eq!(log.last(), Some(id(150)));
     assert_eq!(log.read(id(151)).unwrap(), None);
@@ -34,7 +36,7 @@ fn a_trim_removes_files_and_is_remembered() {
     fill(&log, 300);
     let trimmed = log.trim_before(id(200)).unwrap();
     assert_eq!((trimmed.first, trimmed.records), (Some(id(200)), 199));
-    assert!(matches!(log.read(id(199)), Err(Error::Trimmed { first }) if first == id(200)));
+    assert_matches!(log.read(id(199)), Err(Error::Trimmed { first }) if first == id(200));
     assert_eq!(ids(&log), (200..=300).collect::<Vec<_>>());
     fill(&log, 300);
     sim.crash();
@@ -82,7 +84,7 @@ fn retention_by_size_keeps_the_last_files_and_one_in_any_case() {
         Options { parameters: Some(Parameters::format_1()), threads: Threads::None, ..Options::default() };
     let log = Log::open_on(&sim.disk(), &Clock::system(), options).unwrap();
     let refused = log.retain(&Retention { bytes_max: Some(1), ..Retention::default() });
-    assert!(matches!(refused, Err(Error::Unsupported { .. })), "{refused:?}");
+    assert_matches!(refused, Err(Error::Unsupported { .. }), "{refused:?}");
 }
 
 #[test]
@@ -92,11 +94,11 @@ fn a_position_that_rides_in_the_next_commit_is_durable_once_its_ticket_is() {
     fill(&log, 10);
     let mut consumer = log.consumer("backend").unwrap();
     let ticket = consumer.commit_async(id(3)).unwrap();
-    assert!(matches!(consumer.commit_async(id(11)), Err(Error::BeyondEnd { .. })));
+    assert_matches!(consumer.commit_async(id(11)), Err(Error::BeyondEnd { .. }));
     assert_eq!(ticket.wait().unwrap().reached, Level::Disk);
     let beside = Reader::open_on(&sim.disk()).unwrap();
     let mut other = beside.consumer("other").unwrap();
-    assert!(matches!(other.commit_async(id(3)), Err(Error::Unsupported { .. })));
+    assert_matches!(other.commit_async(id(3)), Err(Error::Unsupported { .. }));
     sim.crash();
     drop((consumer, other, log));
     assert_eq!(open(&sim.disk()).consumer("backend").unwrap().position(), Some(id(3)));
@@ -108,11 +110,11 @@ fn a_consumer_goes_on_after_what_it_committed() {
     let log = open(&sim.disk());
     fill(&log, 10);
     let mut consumer = log.consumer("backend").unwrap();
-    assert!(matches!(log.consumer("backend"), Err(Error::Locked { .. })));
+    assert_matches!(log.consumer("backend"), Err(Error::Locked { .. }));
     let batch = consumer.next_batch(4).unwrap();
     assert_eq!(batch.iter().map(|record| record.id.get()).collect::<Vec<_>>(), [1, 2, 3, 4]);
     consumer.commit(id(3)).unwrap();
-    assert!(matches!(consumer.commit(id(11)), Err(Error::BeyondEnd { .. })));
+    assert_matches!(consumer.commit(id(11)), Err(Error::BeyondEnd { .. }));
     sim.crash();
     drop((consumer, log));
     let log = open(&sim.disk());

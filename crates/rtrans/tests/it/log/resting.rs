@@ -4,6 +4,7 @@
     reason = "the tests look at the process, and change logs behind their writers"
 )]
 
+use std::assert_matches;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 
@@ -120,7 +121,7 @@ fn a_resting_log_has_no_handles_and_continues_with_the_next_call() {
         log.truncate_after(Some(id(100))).unwrap();
         log.rest().unwrap();
         assert_eq!((log.consumers().unwrap()[0].lag, handles_in(dir.path())), (50, 0));
-        assert!(matches!(Log::open(dir.path(), options.clone()), Err(Error::Locked { .. })));
+        assert_matches!(Log::open(dir.path(), options.clone()), Err(Error::Locked { .. }));
         log.clone().close().unwrap();
         let again = Log::open(dir.path(), options).unwrap();
         assert!(again.recovery().is_clean() && ids(&again).len() == 100, "{}", again.recovery());
@@ -187,7 +188,7 @@ fn a_resting_log_whose_lock_file_was_deleted_locks_a_new_one() {
     fs::remove_file(dir.path().join("LOCK")).unwrap();
     fill(&log, 1);
     log.rest().unwrap();
-    assert!(matches!(Log::open(dir.path(), Options::default()), Err(Error::Locked { pid: Some(_), .. })));
+    assert_matches!(Log::open(dir.path(), Options::default()), Err(Error::Locked { pid: Some(_), .. }));
 }
 
 #[test]
@@ -236,7 +237,7 @@ fn a_second_close_repeats_the_failure_of_the_first() {
     drop(log.append_async(TypeNo(1), b"lost").unwrap());
     sim.fail_call(sim.calls() + 1, Fault::Emfile, Times::Forever);
     for _ in 0..2 {
-        assert!(matches!(log.clone().close(), Err(Error::NoHandles(_))));
+        assert_matches!(log.clone().close(), Err(Error::NoHandles(_)));
     }
 }
 
@@ -252,7 +253,7 @@ fn an_open_consumer_keeps_its_name_without_a_handle() {
     log.rest().unwrap();
     assert_eq!((consumer.next_batch(9).unwrap().len(), handles_in(dir.path())), (2, 0));
     let beside = Reader::open(dir.path()).unwrap();
-    assert!(matches!(beside.consumer("c"), Err(Error::Locked { pid: Some(_), .. })));
+    assert_matches!(beside.consumer("c"), Err(Error::Locked { pid: Some(_), .. }));
     drop(consumer);
     assert_eq!(beside.consumer("c").unwrap().position(), Some(id(1)));
 }
@@ -279,7 +280,7 @@ fn the_room_of_a_trimmed_short_file_is_used_on_a_full_disk() {
         open_with(&sim.disk(), &Options { threads: Threads::None, level: Level::Os, ..Options::default() });
     sim.capacity((1280 << 10) + 8192);
     let error = (0..1000).find_map(|_| log.append(TypeNo(1), &[7; 10_000]).err());
-    assert!(matches!(error, Some(Error::DiskFull(_))), "{error:?}");
+    assert_matches!(error, Some(Error::DiskFull(_)), "{error:?}");
     log.trim_before(log.last().unwrap()).unwrap();
     log.append(TypeNo(1), &[7; 10_000]).unwrap();
 }

@@ -1,5 +1,6 @@
 //! Tests a log as a bounded queue: its size limit, and what appends and consumers see at the limit.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::thread;
@@ -69,7 +70,7 @@ fn an_append_at_the_limit_names_the_slowest_consumer_and_succeeds_once_that_has_
     let count = drain(&mut mail);
 
     let error = fill_up(&log);
-    assert!(matches!(&error, Error::SizeLimit { consumer: Some(name), .. } if name == "search"), "{error}");
+    assert_matches!(&error, Error::SizeLimit { consumer: Some(name), .. } if name == "search", "{error}");
     assert!(error.is_transient() && size(&disk) <= LIMIT && count > 75, "{count} records");
     assert_eq!(drain(&mut search), count);
     assert!(size(&disk) < LIMIT / 3, "a commit frees the files");
@@ -81,7 +82,7 @@ fn an_append_at_the_limit_names_the_slowest_consumer_and_succeeds_once_that_has_
 fn a_log_without_consumers_trims_nothing() {
     let log = open_with(&SimDisk::new(1).disk(), &inline());
     log.limit_size(LIMIT, AtLimit::Refuse).unwrap();
-    assert!(matches!(fill_up(&log), Error::SizeLimit { consumer: None, .. }));
+    assert_matches!(fill_up(&log), Error::SizeLimit { consumer: None, .. });
     assert_eq!(log.first(), Some(id(1)));
 }
 
@@ -117,7 +118,7 @@ fn dropped_records_are_reported_to_the_producer_and_to_the_consumer() {
     }
 
     let first = log.first_id();
-    assert!(matches!(mail.next_batch(1), Err(Error::Trimmed { first: found }) if found == first));
+    assert_matches!(mail.next_batch(1), Err(Error::Trimmed { first: found }) if found == first);
     let kept = drain(&mut mail) as u64;
     log.clone().close().unwrap();
     let dropped = log.take_dropped().unwrap();
@@ -161,7 +162,7 @@ fn closing_the_log_ends_the_wait() {
     thread::scope(|scope| {
         let producer = scope.spawn(|| log.append(TypeNo(1), MESSAGE));
         log.clone().close().unwrap();
-        assert!(matches!(producer.join().unwrap(), Err(Error::Closed)));
+        assert_matches!(producer.join().unwrap(), Err(Error::Closed));
     });
 }
 
@@ -205,7 +206,7 @@ fn a_larger_log_shrinks_to_a_new_limit_once_it_is_consumed() {
     let mut mail = log.consumer("mail").unwrap();
     (0..300).for_each(|_| assert!(log.append(TypeNo(1), MESSAGE).is_ok()));
     log.limit_size(LIMIT, AtLimit::Refuse).unwrap();
-    assert!(matches!(log.append(TypeNo(1), b"x"), Err(Error::SizeLimit { .. })));
+    assert_matches!(log.append(TypeNo(1), b"x"), Err(Error::SizeLimit { .. }));
 
     assert_eq!(drain(&mut mail), 300);
     log.append(TypeNo(1), b"x").unwrap();
@@ -255,7 +256,7 @@ fn a_reader_that_finds_a_file_deleted_before_the_writer_has_reported_it_gets_tri
     log.append(TypeNo(1), &MESSAGE.repeat(20)).unwrap();
     disk.edit_file(Path::new("tail")).unwrap().write_all_at(&tail_before, 0).unwrap();
     let read = reader.read(id(1));
-    assert!(matches!(read, Err(Error::Trimmed { .. })), "{read:?}");
+    assert_matches!(read, Err(Error::Trimmed { .. }), "{read:?}");
 }
 
 #[test]
@@ -303,14 +304,14 @@ fn the_preallocated_space_of_an_earlier_file_drops_no_record() {
 #[test]
 fn what_no_limit_can_hold_is_rejected_at_once() {
     let log = open_with(&SimDisk::new(1).disk(), &inline());
-    assert!(matches!(log.limit_size(LIMIT - 1, AtLimit::Wait), Err(Error::BadParameters { .. })));
+    assert_matches!(log.limit_size(LIMIT - 1, AtLimit::Wait), Err(Error::BadParameters { .. }));
     log.limit_size(LIMIT, AtLimit::Wait).unwrap();
-    assert!(matches!(log.append(TypeNo(1), &vec![0; 300_000]), Err(Error::TooLarge { .. })));
+    assert_matches!(log.append(TypeNo(1), &vec![0; 300_000]), Err(Error::TooLarge { .. }));
     log.append(TypeNo(1), &vec![0; 260_000]).unwrap();
 
     let options = Options { parameters: Some(Parameters::format_1()), ..inline() };
     let original = open_with(&SimDisk::new(1).disk(), &options);
-    assert!(matches!(original.limit_size(LIMIT, AtLimit::Wait), Err(Error::Unsupported { .. })));
+    assert_matches!(original.limit_size(LIMIT, AtLimit::Wait), Err(Error::Unsupported { .. }));
 }
 
 #[test]
@@ -320,7 +321,7 @@ fn a_full_disk_fails_appends_only_until_it_has_space_again() {
     let mut mail = log.consumer("mail").unwrap();
     log.limit_size(LIMIT, AtLimit::Wait).unwrap();
     sim.capacity(LIMIT / 2);
-    assert!(matches!(fill_up(&log), Error::DiskFull(_)));
+    assert_matches!(fill_up(&log), Error::DiskFull(_));
     drain(&mut mail);
     log.append(TypeNo(1), MESSAGE).unwrap();
 }

@@ -1,6 +1,7 @@
 //! Tests a writer whose files another program changes. It must stop before its next acknowledgement.
 #![expect(clippy::disallowed_methods, reason = "files are changed behind the disk's back")]
 
+use std::assert_matches;
 use std::fs;
 
 use super::*;
@@ -81,7 +82,7 @@ fn a_writer_whose_files_were_changed_acknowledges_nothing_more() {
                 }
                 change(&place.path().join("log"), &place.path().join("backup"));
                 let done = call(&log);
-                assert!(matches!(done, Err(Error::Replaced { .. })), "{what}, {name}: {done:?}");
+                assert_matches!(done, Err(Error::Replaced { .. }), "{what}, {name}: {done:?}");
                 assert!(log.close().is_err(), "{what}, {name}");
             }
         }
@@ -99,7 +100,7 @@ fn a_writer_whose_file_has_lost_its_head_acknowledges_nothing_more() {
         let file = fs::OpenOptions::new().write(true).open(place.path().join("log").join(DATA)).unwrap();
         std::os::unix::fs::FileExt::write_all_at(&file, b"scribble", 30).unwrap();
         drop(file);
-        assert!(matches!(log.append(TypeNo(1), b"lost"), Err(Error::Replaced { .. })));
+        assert_matches!(log.append(TypeNo(1), b"lost"), Err(Error::Replaced { .. }));
     }
 }
 
@@ -112,7 +113,7 @@ fn a_writer_of_format_1_whose_index_was_changed_acknowledges_nothing_more() {
     for change in changes {
         let (place, log) = with_backup(&of_both_formats()[0]);
         change(&place.path().join("log/0/index.0"));
-        assert!(matches!(log.append_at(Level::Os, TypeNo(1), b"lost"), Err(Error::Replaced { .. })));
+        assert_matches!(log.append_at(Level::Os, TypeNo(1), b"lost"), Err(Error::Replaced { .. }));
     }
 }
 
@@ -137,7 +138,7 @@ fn a_full_file_that_is_cut_before_its_sync_stops_the_writer() {
         log.append_at(Level::Os, TypeNo(1), &[1; 1500]).unwrap();
     }
     sim.disk().edit_file(Path::new(DATA)).unwrap().set_len(200).unwrap();
-    assert!(matches!(log.append_at(Level::Os, TypeNo(1), b"lost"), Err(Error::Replaced { .. })));
+    assert_matches!(log.append_at(Level::Os, TypeNo(1), b"lost"), Err(Error::Replaced { .. }));
 }
 
 #[test]

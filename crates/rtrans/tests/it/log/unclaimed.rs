@@ -1,5 +1,7 @@
 //! Tests that the failure of an append is reported even if its ticket is dropped.
 
+use std::assert_matches;
+
 use super::*;
 
 /// Returns a log with one record on a full disk, and the ticket of a record that does not fit.
@@ -21,7 +23,7 @@ fn a_sync_reports_the_failure_of_a_dropped_ticket_once() {
                 assert_eq!(log.last(), Some(id(1)));
                 sim.capacity(1 << 30);
             }
-            assert!(matches!(log.sync(), Err(Error::DiskFull(_))));
+            assert_matches!(log.sync(), Err(Error::DiskFull(_)));
             assert_eq!(log.sync().unwrap(), Some(id(1)));
             log.close().unwrap();
         }
@@ -36,7 +38,7 @@ fn a_close_reports_the_failure_of_a_dropped_ticket_and_still_closes_the_log() {
         assert_eq!(log.last(), Some(id(1)));
         sim.capacity(1 << 30);
         assert_eq!(log.append(TypeNo(1), b"takes its id").unwrap(), id(2));
-        assert!(matches!(log.close(), Err(Error::DiskFull(_))));
+        assert_matches!(log.close(), Err(Error::DiskFull(_)));
         assert!(open_with(&sim.disk(), &options).recovery().is_clean());
     }
 }
@@ -46,8 +48,8 @@ fn a_failure_that_its_caller_has_got_is_not_reported_again() {
     for options in of_both_formats() {
         let sim = SimDisk::new(1);
         let (log, ticket) = failing(&sim, &options);
-        assert!(matches!(ticket.wait(), Err(Error::DiskFull(_))));
-        assert!(matches!(log.append(TypeNo(1), &vec![1; 100_000]), Err(Error::DiskFull(_))));
+        assert_matches!(ticket.wait(), Err(Error::DiskFull(_)));
+        assert_matches!(log.append(TypeNo(1), &vec![1; 100_000]), Err(Error::DiskFull(_)));
         assert_eq!(log.sync().unwrap(), Some(id(1)));
         log.close().unwrap();
     }
@@ -61,7 +63,7 @@ fn a_sync_that_races_with_a_failing_ticket_always_reports_it() {
     sim.capacity(0);
     for _ in 0..1000 {
         drop(log.append_async(TypeNo(1), &[1; 10_000]).unwrap());
-        assert!(matches!(log.sync(), Err(Error::DiskFull(_))));
+        assert_matches!(log.sync(), Err(Error::DiskFull(_)));
         assert_eq!(log.sync().unwrap(), Some(id(1)));
     }
 }

@@ -1,5 +1,6 @@
 //! Tests that readers get a record only when it has reached the durability level that its producer requested.
 
+use std::assert_matches;
 use std::thread;
 
 use super::*;
@@ -133,7 +134,7 @@ fn a_reader_whose_own_sync_fails_says_so_and_never_gets_the_record() {
         sim.fail_sync_next();
         let reader = beside(&sim);
         for _ in 0..2 {
-            assert!(matches!(reader.read(id(3)), Err(Error::Io(_))));
+            assert_matches!(reader.read(id(3)), Err(Error::Io(_)));
             assert_eq!(reader.last(), Some(id(2)));
             assert!(reader.read(id(2)).unwrap().is_some());
         }

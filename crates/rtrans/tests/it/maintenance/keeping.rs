@@ -1,5 +1,6 @@
 //! Tests how users check, repair, back up and scrub a log.
 
+use std::assert_matches;
 use std::path::{Path, PathBuf};
 
 use host::sim::SimDisk;
@@ -251,7 +252,7 @@ fn a_plan_that_no_longer_fits_is_refused() {
     flip(&disk, "0/data.1", 300);
     let plan = plan_of(&sim, &check_on(&disk).unwrap());
     flip(&disk, "0/data.1", 300);
-    assert!(matches!(repair_on(&disk, &Clock::system(), &plan), Err(Error::Unsupported { .. })));
+    assert_matches!(repair_on(&disk, &Clock::system(), &plan), Err(Error::Unsupported { .. }));
     assert_eq!(check_on(&disk).unwrap().list, []);
 }
 
@@ -259,7 +260,7 @@ fn a_plan_that_no_longer_fits_is_refused() {
 fn a_log_that_is_written_is_not_repaired() {
     let dir = tempfile::tempdir().unwrap();
     let _log = Log::open(dir.path(), Options::default()).unwrap();
-    assert!(matches!(repair(dir.path(), &rtrans::Plan::default()), Err(Error::Locked { .. })));
+    assert_matches!(repair(dir.path(), &rtrans::Plan::default()), Err(Error::Locked { .. }));
 }
 
 #[test]
@@ -291,7 +292,7 @@ fn a_backup_holds_every_record_and_position_of_its_moment_and_goes_on_as_a_log()
 fn a_backup_goes_into_an_empty_directory_only() {
     let place = tempfile::tempdir().unwrap();
     let log = filled(&Disk::open(&place.path().join("log")).unwrap(), 2, 3);
-    assert!(matches!(log.backup(place.path().join("log")), Err(Error::Exists { .. })));
+    assert_matches!(log.backup(place.path().join("log")), Err(Error::Exists { .. }));
 }
 
 #[test]
@@ -304,7 +305,7 @@ fn a_backup_inside_of_its_log_is_refused_and_leaves_nothing() {
         // 7 would be a directory of records.
         for to in [from.join("7"), from.join("copies/new"), place.path().join("link/7"), from.join("0")] {
             let refused = log.backup(&to);
-            assert!(matches!(refused, Err(Error::Unsupported { .. })), "{}: {refused:?}", to.display());
+            assert_matches!(refused, Err(Error::Unsupported { .. }), "{}: {refused:?}", to.display());
         }
         assert!(!from.join("7").exists() && !from.join("copies").exists());
         assert!(
@@ -352,5 +353,5 @@ fn a_scrub_finds_what_rotted_while_the_log_is_in_use_and_ends_when_told() {
     assert!(!log.scrub(&Scrub::default()).unwrap().is_sound());
     let scrub = Scrub { bytes_per_second_max: Some(1), ..Scrub::default() };
     scrub.stop.stop();
-    assert!(matches!(log.scrub(&scrub), Err(Error::Closed)));
+    assert_matches!(log.scrub(&scrub), Err(Error::Closed));
 }

@@ -1,5 +1,6 @@
 //! Tests logs that have lost the file `metadata`.
 
+use std::assert_matches;
 use std::path::{Path, PathBuf};
 
 use host::{Clock, Disk};
@@ -48,7 +49,7 @@ fn a_log_without_parameters_is_refused_with_the_way_out_and_stays_as_it_is() {
                 assert!(at.what.contains("loghold log repair"), "{at}");
             }
         }
-        assert!(matches!(Reader::open_on(&disk), Err(Error::Corrupt(_))));
+        assert_matches!(Reader::open_on(&disk), Err(Error::Corrupt(_)));
         assert_eq!(data_files(&disk), before);
     }
 }
@@ -137,7 +138,7 @@ fn a_foreign_file_in_the_place_of_a_data_file_is_not_overwritten() {
     disk.create_dir(Path::new("0")).unwrap();
     disk.create_file(Path::new("0/data.0")).unwrap().write_all_at(b"precious", 0).unwrap();
     let refused = Log::open_on(&disk, &Clock::system(), options(None, Create::IfMissing));
-    assert!(matches!(refused, Err(Error::Corrupt(_))), "{refused:?}");
+    assert_matches!(refused, Err(Error::Corrupt(_)), "{refused:?}");
     let mut bytes = [0; 8];
     disk.open_file(Path::new("0/data.0")).unwrap().read_exact_at(&mut bytes, 0).unwrap();
     assert_eq!(&bytes, b"precious");

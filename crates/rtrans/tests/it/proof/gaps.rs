@@ -1,5 +1,6 @@
 //! Tests ids without a record against a model: random appends, skips, lost files, rollbacks, rewinds, trims and restarts.
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::{Duration, UNIX_EPOCH};
@@ -215,9 +216,9 @@ impl World {
         assert_eq!(without_losses_before(start, entries_of(reader.tail(count))), tail);
 
         match self.entries.get(&from) {
-            Some(Entry::Intact(_)) => assert!(matches!(reader.read(id(from)), Ok(Some(_)))),
-            Some(Entry::Lost) => assert!(matches!(reader.read(id(from)), Err(Error::Corrupt(_)))),
-            None => assert!(matches!(reader.read(id(from)), Ok(None))),
+            Some(Entry::Intact(_)) => assert_matches!(reader.read(id(from)), Ok(Some(_))),
+            Some(Entry::Lost) => assert_matches!(reader.read(id(from)), Err(Error::Corrupt(_))),
+            None => assert_matches!(reader.read(id(from)), Ok(None)),
         }
         let oldest = all.iter().find(|(_, entry)| *entry != Entry::Lost).map(|(id, _)| *id);
         assert_eq!(reader.seek_time(UNIX_EPOCH).unwrap().map(TransId::get), oldest);

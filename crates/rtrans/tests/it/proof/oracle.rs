@@ -1,6 +1,7 @@
 //! The expected log: a plain vector, and the records that may be missing after a crash. For each interrupted
 //! call it knows both valid outcomes.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use rtrans::{Error, Log, Parameters, Reader, Record};
@@ -267,7 +268,7 @@ impl Oracle {
             assert_eq!(reader.read(last.next()).unwrap(), None);
         }
         if self.first > 1 && self.first <= count as u64 {
-            assert!(matches!(reader.read(id(self.first - 1)), Err(Error::Trimmed { .. })));
+            assert_matches!(reader.read(id(self.first - 1)), Err(Error::Trimmed { .. }));
         }
     }
 

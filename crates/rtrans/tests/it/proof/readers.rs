@@ -2,6 +2,8 @@
 //! is
 //! stopped at each of its disk calls, by a kill or by a failure.
 
+use std::assert_matches;
+
 use host::Clock;
 use host::sim::{Fault, SimDisk, Times};
 use rtrans::{Error, Level, Log, Options, Reader, Record, TypeNo};
@@ -92,7 +94,7 @@ fn what_a_reader_gets_after_a_failure_of_any_call_survives_a_power_cut() {
             expect(read(log.reader()));
         } else {
             // Its own reader has ended, but may have got these records just before.
-            assert!(matches!(log.scan(..).next(), Some(Err(Error::Poisoned(_)))), "{what}");
+            assert_matches!(log.scan(..).next(), Some(Err(Error::Poisoned(_))), "{what}");
             let readable: Vec<_> = beside().into_iter().filter(|record| record.id < log.next_id()).collect();
             assert_eq!(readable.last().map(|record| record.id), log.last(), "{what}");
             expect(readable);

@@ -1,5 +1,6 @@
 //! Bugs that the proofs have found. Each test is the shortest sequence of calls that shows one.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -124,9 +125,9 @@ fn a_full_disk_refuses_records_at_every_level_and_their_ids_are_used_again() {
     for level in [Level::Memory, Level::Os, Level::Disk] {
         sim.capacity(0);
         let refused = log.append_at(level, TypeNo(1), &bytes);
-        assert!(matches!(refused, Err(Error::DiskFull(_))), "{level:?}: {refused:?}");
+        assert_matches!(refused, Err(Error::DiskFull(_)), "{level:?}: {refused:?}");
         let ticket = log.append_batch_async(&Batch::new().push(TypeNo(1), &bytes).level(level)).unwrap();
-        assert!(matches!(ticket.wait(), Err(Error::DiskFull(_))), "{level:?}");
+        assert_matches!(ticket.wait(), Err(Error::DiskFull(_)), "{level:?}");
         sim.capacity(1 << 30);
     }
     assert_eq!(log.append(TypeNo(1), b"x").unwrap(), id(4));
@@ -341,7 +342,7 @@ fn fail_beside(options: &Options, is_new: bool, fault: Fault, call: u64) -> bool
     if sim.trace().iter().any(|line| line.starts_with(&format!("{failing} sync_dir "))) {
         // The name stays in memory, and nothing writes it again. So nothing may be acknowledged that needs
         // it.
-        assert!(matches!(consumer.commit(id(3)), Err(Error::Poisoned(_))), "{what}");
+        assert_matches!(consumer.commit(id(3)), Err(Error::Poisoned(_)), "{what}");
         return false;
     }
     if let Err(Error::DiskFull(_) | Error::NoHandles(_)) = failed {
@@ -350,9 +351,9 @@ fn fail_beside(options: &Options, is_new: bool, fault: Fault, call: u64) -> bool
         return false;
     }
 
-    assert!(matches!(failed, Err(Error::Poisoned(_))), "{what}: {failed:?}");
-    assert!(matches!(consumer.commit(id(3)), Err(Error::Poisoned(_))), "{what}");
-    assert!(matches!(consumer.reset(None), Err(Error::Poisoned(_))), "{what}");
+    assert_matches!(failed, Err(Error::Poisoned(_)), "{what}: {failed:?}");
+    assert_matches!(consumer.commit(id(3)), Err(Error::Poisoned(_)), "{what}");
+    assert_matches!(consumer.reset(None), Err(Error::Poisoned(_)), "{what}");
     assert_eq!(consumer.next_batch(1).unwrap().len(), 1, "{what}: reads go on");
     drop(consumer);
 

@@ -163,5 +163,5 @@ impl Folder {
 }
 
 fn version_of(name: &str) -> Option<u64> {
-    name.strip_prefix('v')?.strip_suffix(".metadata.json")?.parse().ok()
+    name.strip_circumfix('v', ".metadata.json")?.parse().ok()
 }

@@ -185,7 +185,7 @@ fn negotiate_era(headers: &HeaderMap, method: &str, message: &Value) -> Result<E
 /// Fails unless a header repeats a value of the body, because a proxy may have acted on the header.
 fn ensure_header(headers: &HeaderMap, name: &str, expected: &str) -> Result<(), Value> {
     let found = header(headers, name)?;
-    let is_equal = match found.and_then(|text| text.strip_prefix("=?base64?")?.strip_suffix("?=")) {
+    let is_equal = match found.and_then(|text| text.strip_circumfix("=?base64?", "?=")) {
         Some(encoded) if name == "mcp-name" => {
             BASE64_STANDARD.decode(encoded).is_ok_and(|decoded| decoded == expected.as_bytes())
         }

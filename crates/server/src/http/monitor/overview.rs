@@ -1,7 +1,6 @@
 //! Handlers for server-wide state: status, overview, history, sealer progress and events. The JSON field names are a
 //! stable API.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -239,7 +238,7 @@ pub(crate) fn events(call: &RequestContext, params: EventsParams) -> Result<Resp
                 }
             };
             let text = blocking(encode).await.ok()?;
-            Some((Ok::<_, Infallible>(text), (api, permissions, permit, OVERVIEW_INTERVAL)))
+            Some((Ok::<_, !>(text), (api, permissions, permit, OVERVIEW_INTERVAL)))
         });
         return Ok(unbounded_response(
             EVENT_STREAM,
@@ -271,7 +270,7 @@ pub(crate) fn events(call: &RequestContext, params: EventsParams) -> Result<Resp
         Some((text, Some(overviews)))
     });
     let events = select(events, overviews).take_until(wait_closed(api.server.shutdown_signal()));
-    Ok(unbounded_response(EVENT_STREAM, Body::from_stream(events.map(Ok::<_, Infallible>))))
+    Ok(unbounded_response(EVENT_STREAM, Body::from_stream(events.map(Ok::<_, !>))))
 }
 
 pub(crate) fn overview(api: &ApiState) -> Overview {

@@ -147,10 +147,7 @@ impl RouteSpec {
         Route {
             method,
             path,
-            path_params: path
-                .split('/')
-                .filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'))
-                .collect(),
+            path_params: path.split('/').filter_map(|part| part.strip_circumfix('{', '}')).collect(),
             summary,
             scope,
             parameters: ParamSchemas { schemas: properties, required },

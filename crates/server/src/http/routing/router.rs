@@ -1,7 +1,6 @@
 //! `Router`: authenticates a request, and dispatches it to its route with axum. The route then performs authorization.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -139,13 +138,11 @@ struct RouteService(Arc<(Arc<Route>, Arc<ApiState>)>);
 
 impl Service<Request> for RouteService {
     type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = future::Map<
-        BoxFuture<'static, HandlerResult>,
-        fn(HandlerResult) -> Result<Response<Body>, Infallible>,
-    >;
+    type Error = !;
+    type Future =
+        future::Map<BoxFuture<'static, HandlerResult>, fn(HandlerResult) -> Result<Response<Body>, !>>;
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), !>> {
         Poll::Ready(Ok(()))
     }
 

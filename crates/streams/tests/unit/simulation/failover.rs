@@ -447,5 +447,5 @@ fn with_decompressed_extents(object: &[u8]) -> String {
         // Other bytes may look like the start of a frame, so errors are ignored.
         drop(std::io::copy(&mut frame, &mut bytes));
     }
-    String::from_utf8_lossy(&bytes).into_owned()
+    String::from_utf8_lossy_owned(bytes)
 }

@@ -1,5 +1,6 @@
 //! `Run`: one seed's sequence of changes, steps and faults.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -146,7 +147,7 @@ impl Run {
             self.restart();
         }
         let removed = self.world.change(&self.machine, NAMES[stream_index], Remove);
-        assert!(matches!(removed, Ok(()) | Err(Error::NoStream(_))), "{removed:?}");
+        assert_matches!(removed, Ok(()) | Err(Error::NoStream(_)), "{removed:?}");
         self.world.block_on(self.machine.streams.poll_store(false)).unwrap();
         self.removed.extend(std::mem::take(&mut self.models[stream_index]).id);
     }
@@ -228,8 +229,8 @@ impl Run {
                 run_task_step(&stream, task);
             }
         }
-        assert!(matches!(self.world.block_on(old.streams.poll_store(true)), Err(Error::NotOwner(_))));
-        assert!(matches!(self.world.change(old, NAMES[0], Append::new("{}")), Err(Error::NotOwner(_))));
+        assert_matches!(self.world.block_on(old.streams.poll_store(true)), Err(Error::NotOwner(_)));
+        assert_matches!(self.world.change(old, NAMES[0], Append::new("{}")), Err(Error::NotOwner(_)));
         assert!(before == self.world.bucket.files().unwrap(), "an overtaken daemon has written to the store");
     }
 
