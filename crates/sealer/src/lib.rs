@@ -4,6 +4,37 @@
 //! A chunk consists of whole *blocks*. A block is a single record, or consecutive records with the same block number,
 //! such as those of one block of a blockchain.
 //!
+//! # Erase rows
+//!
+//! This is the only supported use: [`Keeper`], with [`Plan::parse`], [`Store::open`], [`Upkeep`] and [`Clock`].
+//!
+//! ```
+//! use sealer::{Clock, Keeper, Plan, Store};
+//!
+//! # let home = tempfile::tempdir()?;
+//! # let text = format!(
+//! #     "dataset = 'events'\nstore = 'file://{}'\n[[table]]\nfile = 'events.parquet'\ncolumns = 'auto'",
+//! #     home.path().join("store").display()
+//! # );
+//! # let log = rtrans::Log::open(home.path().join("log"), rtrans::Options::default())?;
+//! # for _ in 0..3 {
+//! #     log.append(rtrans::TypeNo(0), b"{}")?;
+//! # }
+//! # sealer::Sealer::open(Plan::parse(&text)?, sealer::Source::Writer(log))?.to_end().seal_all()?;
+//! let plan = Plan::parse(&text)?;
+//! let store = Store::open(&plan.store)?;
+//! let upkeep = plan.upkeep.clone().unwrap_or_default();
+//! let mut keeper = Keeper::new(plan, upkeep, &store, &Clock::system());
+//! assert_eq!(keeper.erase(&[1, 3])?.rows, 2);
+//! // Otherwise `Keeper::step` deletes the files with these rows after the grace period.
+//! keeper.delete_dead_files()?;
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
+//! # Internals
+//!
+//! All other items serve Loghold's own crates, and may change in any release.
+//!
 //! | Item | Purpose |
 //! |---|---|
 //! | [`Plan`] | the configuration: tables, chunk boundaries, and the store |
@@ -30,40 +61,6 @@
 //! | [`Store`] | the directory or bucket that contains the chunks |
 //! | [`ManifestChain`], [`Manifest`] | the list of chunks; one entry of it |
 //! | [`Error`], [`Halt`] | errors; reasons why sealing stopped |
-//!
-//! ```
-//! use rtrans::{Log, Options, Reader, TypeNo};
-//! use sealer::{Plan, Sealer, Source, Step};
-//!
-//! # let home = tempfile::tempdir()?;
-//! # let dir = home.path().join("log");
-//! # let store = format!("file://{}", home.path().join("store").display());
-//! let log = Log::open(&dir, Options::default())?;
-//! for number in 0..10 {
-//!     log.append(TypeNo(1), format!("block {number}").as_bytes())?;
-//! }
-//! let plan = Plan::parse(&format!(
-//!     r#"
-//!     dataset = "trial"
-//!     store = "{store}"               # or s3://bucket/prefix, gs://, az://
-//!     numbering = "one-per-block"
-//!     finality = {{ lag = 0 }}
-//!     [cut]
-//!     records = 5
-//!     [[table]]
-//!     file = "records.parquet"
-//!     columns = "raw"
-//!     "#
-//! ))?;
-//! // A reader is enough as long as the plan does not trim the log.
-//! let mut sealer = Sealer::open(plan, Source::Reader(Reader::open(&dir)?))?;
-//! let mut blocks = Vec::new();
-//! while let Step::Sealed(chunk) = sealer.step()? {
-//!     blocks.push(chunk.first_block..=chunk.last_block);
-//! }
-//! assert_eq!(blocks, [0..=4, 5..=9]);
-//! # Ok::<(), Box<dyn std::error::Error>>(())
-//! ```
 
 mod files;
 mod iceberg;

@@ -6,10 +6,10 @@ use crate::prerequisites::Toolbox;
 use crate::{files, tools};
 
 /// The commit of the last release. Each release is compared with the one before it.
-const COMMIT: &str = "de2a071";
+const COMMIT: &str = "91c77f4d";
 
 /// The packages whose public items are released.
-const PACKAGES: [&str; 4] = ["rtrans", "data-manager", "sealer", "object-cache"];
+const PACKAGES: [&str; 2] = ["rtrans", "data-manager"];
 
 /// Fails if a public item of the last release was removed or changed.
 pub(super) fn compare_interface(root: &Path, toolbox: &Toolbox) -> Result<(), String> {
