@@ -326,7 +326,7 @@ def ensure_same(ours: list[Rows], theirs: list[Rows]) -> None:
         if not our_rows or len(our_rows) != len(their_rows):
             raise SystemExit(f"statement {number} gives {len(our_rows)} rows in Loghold, and {len(their_rows)} in ClickHouse")
         for our_row, their_row in zip(our_rows, their_rows, strict=True):
-            if len(our_row) != len(their_row) or not all(map(is_same_cell, our_row, their_row)):
+            if len(our_row) != len(their_row) or not all(map(is_same_cell, our_row, their_row, strict=True)):
                 raise SystemExit(f"statement {number} gives {our_row} in Loghold, and {their_row} in ClickHouse")
 
 

@@ -184,7 +184,7 @@ class Figure:
     quartiles: tuple[float, float]
     verdicts: tuple[str, ...] = ()
 
-    def goal(self, *, ratio: float | None = None, ours: float | None = None, other: float | None = None) -> "Figure":
+    def goal(self, *, ratio: float | None = None, ours: float | None = None, other: float | None = None) -> Figure:
         """Returns the figure with a verdict for each of its values that is given an upper bound."""
         bounds = [(self.ratio, ratio), (self.ours, ours), (self.other, other)]
         return dataclasses.replace(self, verdicts=tuple(at_most(value, bound) for value, bound in bounds if bound is not None))

@@ -86,7 +86,7 @@ class Daemon:
                 return
             time.sleep(0.1)
 
-    def again(self) -> "Daemon":
+    def again(self) -> Daemon:
         """Returns it with another connection, for another thread."""
         return dataclasses.replace(self, api=http.client.HTTPConnection(self.api.host, self.api.port))
 

@@ -75,7 +75,7 @@ PREPARED: dict[str, tuple[str, list[str]]] = {
         WHERE table_schema = %s AND table_name = %s AND column_name !~ '^_' ORDER BY ordinal_position""",
         ["public", "events"],
     ),
-    "values": (" UNION ALL ".join(map(distinct_values, ["service", "status", "ok", "day"], range(4))) + " ORDER BY 1, 2", []),
+    "values": (" UNION ALL ".join(map(distinct_values, ["service", "status", "ok", "day"], range(4), strict=True)) + " ORDER BY 1, 2", []),
 }
 
 

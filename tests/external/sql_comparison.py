@@ -58,7 +58,7 @@ class Reference(Protocol):
     def unoptimized(self) -> contextlib.AbstractContextManager[None]:
         """Turns off the engine's optimizer, if that has wrong results of its own."""
 
-    def run_own(self, sql: str) -> "list[Row] | Outcome":
+    def run_own(self, sql: str) -> list[Row] | Outcome:
         """Runs a query on Loghold."""
 
 
@@ -140,7 +140,7 @@ def in_days(rows: list[Row]) -> list[Row]:
 def is_close(own: Any, expected: Any) -> bool:
     """Only a double of the reference has a tolerance. A double does not stand for an integer that it cannot represent."""
     if isinstance(own, tuple) and isinstance(expected, tuple):
-        return len(own) == len(expected) and all(map(is_close, own, expected))
+        return len(own) == len(expected) and all(map(is_close, own, expected, strict=True))
     if isinstance(expected, float) and isinstance(own, int | float | decimal.Decimal):
         return math.isclose(own, expected, rel_tol=1e-9, abs_tol=1e-9)
     if isinstance(own, float) and isinstance(expected, decimal.Decimal):

@@ -22,7 +22,7 @@ class Phrase:
 
     kind: str
     template: str
-    parts: tuple["Phrase", ...] = ()
+    parts: tuple[Phrase, ...] = ()
     tables: str = ""
 
     def sql(self, rewrites: Mapping[str, str] | None = None) -> str:
@@ -32,12 +32,12 @@ class Phrase:
             return re.sub(r"\$(\d)", lambda found: texts[int(found[1]) - 1], rewrites[self.template])
         return PLACEHOLDER.sub(lambda _: texts.pop(0), self.template).strip()
 
-    def walk(self) -> Iterator["Phrase"]:
+    def walk(self) -> Iterator[Phrase]:
         yield self
         for part in self.parts:
             yield from part.walk()
 
-    def transform(self, change: Callable[["Phrase"], "Phrase"]) -> "Phrase":
+    def transform(self, change: Callable[[Phrase], Phrase]) -> Phrase:
         """Applies `change` to each phrase, after its parts."""
         return change(dataclasses.replace(self, parts=tuple(part.transform(change) for part in self.parts)))
 

@@ -49,7 +49,7 @@ class Column:
     type: str
     # The first value of a time column. Later times are spelled like it, unless `_exact` has them.
     model: Any = None
-    children: dict[str, "Column"] = dataclasses.field(default_factory=dict)
+    children: dict[str, Column] = dataclasses.field(default_factory=dict)
 
 
 def tree(described: list[dict[str, Any]], sent: list[Any]) -> Column:

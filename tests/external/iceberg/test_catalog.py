@@ -79,7 +79,7 @@ class Weather:
 class Reader:
     """An engine in a process of its own."""
 
-    def __init__(self, weather: "Weather", engine: str, address: str, *credential: str) -> None:
+    def __init__(self, weather: Weather, engine: str, address: str, *credential: str) -> None:
         for name, file in [("duckdb", "attach.sql"), ("polars", "loghold_tables.py")]:
             printed = weather.run("sql-init", name, f"--attach={address}")
             (weather.place / file).write_bytes(printed)

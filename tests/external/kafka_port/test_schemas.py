@@ -144,7 +144,7 @@ def is_same(cell: typing.Any, value: typing.Any) -> bool:
         case dict():
             return isinstance(cell, dict) and cell.keys() == value.keys() and all(is_same(cell[key], value[key]) for key in value)
         case list():
-            return isinstance(cell, list) and len(cell) == len(value) and all(map(is_same, cell, value))
+            return isinstance(cell, list) and len(cell) == len(value) and all(map(is_same, cell, value, strict=True))
         case bytes():
             return cell == base64.b64encode(value).decode()
         case datetime.datetime():

@@ -90,7 +90,7 @@ def is_same(own: Any, expected: Any) -> bool:
         # DuckDB's average of intervals is rounded to a millionth of a day.
         return abs(own - length) <= datetime.timedelta(days=1e-6)
     if isinstance(expected, list) and isinstance(own, list):
-        return len(own) == len(expected) and all(map(is_same, own, expected))
+        return len(own) == len(expected) and all(map(is_same, own, expected, strict=True))
     if isinstance(expected, float) and isinstance(own, float | decimal.Decimal):
         return math.isclose(own, expected, rel_tol=1e-12)
     return bool(own == expected)
