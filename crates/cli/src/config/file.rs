@@ -20,7 +20,6 @@ pub(super) const UNNAMED_ALERT: &str = "each alert needs a table with its name, 
 /// The top-level keys of the config file.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
-#[expect(clippy::struct_excessive_bools, reason = "each is a key of the file")]
 pub(super) struct ConfigFile {
     pub(super) dir: Option<RawSetting>,
     pub(super) store: Option<RawSetting>,

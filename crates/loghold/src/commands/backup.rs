@@ -63,6 +63,6 @@ pub(crate) fn run(
 
     let take_over = if *without_tables { " --take-over" } else { "" };
     Notes::new(settings)
-        .note(&format!("to restore the backup, serve a copy of it: `cp -a {} NEW_DIR`, then `loghold serve NEW_DIR{take_over}`", shell_word(&to.to_string_lossy())));
+        .note(&format!("to restore the backup, serve a copy of it: `cp -a {} NEW_DIR`, then `loghold serve NEW_DIR{take_over}`", shell_word(to)));
     Ok(Exit::Done)
 }

@@ -118,7 +118,7 @@ impl Dataset {
         let dir = format!("iceberg/{table}/metadata");
         let mut metadata = TableMetadata::default();
         metadata.table_uuid = uuid(&format!("{location}/{table}"));
-        metadata.location = location.to_owned();
+        location.clone_into(&mut metadata.location);
         metadata.last_updated_ms = LAST_UPDATED_MS;
         metadata.add_schema(&schema);
         let mut lineage = Lineage {

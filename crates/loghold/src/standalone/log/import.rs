@@ -11,7 +11,7 @@ use cli::terminal::meter::{ProgressMeter, run_with_progress};
 use cli::terminal::output::{or_none, print_object};
 use host::Disk;
 use quantity::counted;
-use rtrans::{Error, Log, Options, Reader, TransId, resume_import};
+use rtrans::{Error, Log, Reader, TransId, resume_import};
 use serde::Serialize;
 
 use crate::standalone::log::{LogContext, open_options};

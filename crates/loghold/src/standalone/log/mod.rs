@@ -30,7 +30,7 @@ use cli::args::settings::Settings;
 use cli::process::exit::{CommandError, CommandResult, Exit};
 use cli::terminal::notes::Notes;
 use host::Disk;
-use rtrans::{Create, Error, Log, Options, Reader, Scheduling};
+use rtrans::{Create, Error, Log, Options, Reader};
 
 use crate::standalone::log::client::LogClient;
 
