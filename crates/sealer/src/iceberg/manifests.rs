@@ -4,6 +4,7 @@
 //! *range* is its minimum, maximum and null count in one file.
 
 use std::collections::HashSet;
+use std::fmt::Display;
 
 use apache_avro::Reader;
 use apache_avro::types::Value;
@@ -280,8 +281,21 @@ pub(crate) fn manifest_list(
     list.file(LIST_SCHEMA, &metadata, manifests.len() as u64)
 }
 
-/// Returns the file names of the manifests in a manifest list, or `None` if it is corrupt.
-pub(crate) fn listed_manifests(list: &[u8]) -> Option<HashSet<String>> {
+/// Returns the file name of a snapshot's manifest list, which ends in a digest of its bytes.
+pub(crate) fn list_name(snapshot: impl Display, list: &[u8]) -> String {
+    format!("snap-{snapshot}-{:.16}.avro", blake3::hash(list).to_hex().as_str())
+}
+
+/// Returns the file names of the manifests in the manifest list called `name`, or `None` if it is corrupt.
+pub(crate) fn listed_manifests(name: &str, list: &[u8]) -> Option<HashSet<String>> {
+    // Avro has no checksum here, and reads a list with a wrong count, or without its block, as a shorter one.
+    if let Some((snapshot, digest)) =
+        name.strip_circumfix("snap-", ".avro").and_then(|rest| rest.split_once('-'))
+        && digest.len() == 16
+        && name != list_name(snapshot, list)
+    {
+        return None;
+    }
     let name_of = |entry: Value| {
         let Value::Record(fields) = entry else { return None };
         let Some((_, Value::String(url))) = fields.iter().find(|(name, _)| name == "manifest_path") else {
@@ -355,7 +369,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_names_its_manifests_also_if_it_is_compressed() {
+    fn a_list_names_its_manifests_also_if_it_is_compressed_and_none_if_it_is_cut() {
         let listed = |name: &str| ListedManifest {
             url: format!("s3://bucket/m-0.avro/metadata/{name}"),
             bytes: 1,
@@ -373,8 +387,13 @@ mod tests {
         writer.extend(Reader::new(&plain[..]).unwrap().map(Result::unwrap)).unwrap();
 
         let expected = Some(HashSet::from(["m-a.avro".to_owned(), "m-b.avro".to_owned()]));
-        assert_eq!(listed_manifests(&writer.into_inner().unwrap()), expected);
-        assert_eq!(listed_manifests(&plain), expected);
-        assert_eq!(listed_manifests(&plain[..plain.len() - 20]), None);
+        assert_eq!(listed_manifests("snap-2.avro", &writer.into_inner().unwrap()), expected);
+        assert_eq!(listed_manifests("snap-2.avro", &plain[..plain.len() - 20]), None);
+
+        let name = list_name(2, &plain);
+        assert_eq!(listed_manifests(&name, &plain), expected);
+        for cut in 0..plain.len() {
+            assert_eq!(listed_manifests(&name, &plain[..cut]), None, "cut at {cut}");
+        }
     }
 }

@@ -1,12 +1,15 @@
 //! `Folder`: a folder of a store in Iceberg's file system layout. It has the versions of a table's metadata,
 //! `v<N>.metadata.json`, and a *version hint* with the highest number. All methods block on the store.
 
+use std::collections::HashSet;
+
 use bytes::Bytes;
 use chunk_store::{Created, Error, Store};
 use host::OwnNames;
 use percent_encoding::percent_decode_str;
 use serde::de::IgnoredAny;
 
+use crate::iceberg::manifests::listed_manifests;
 use crate::iceberg::metadata::TableMetadata;
 
 const HINT: &str = "version-hint.text";
@@ -68,6 +71,11 @@ impl Folder {
 
     pub(super) fn get(&self, name: &str) -> Result<Option<Bytes>, Error> {
         self.store.place().get(&format!("{}/{name}", self.path()), BYTES_MAX)
+    }
+
+    /// Returns the file names in a manifest list, or `None` if it is missing or corrupt.
+    pub(super) fn manifests_of_list(&self, name: &str) -> Result<Option<HashSet<String>>, Error> {
+        Ok(self.get(name)?.and_then(|list| listed_manifests(name, &list)))
     }
 
     pub(super) fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error> {

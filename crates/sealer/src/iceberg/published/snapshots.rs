@@ -8,7 +8,7 @@ use std::collections::{HashMap, HashSet};
 use chunk_store::{Error, Manifest};
 
 use crate::iceberg::manifests::{
-    ListedManifest, ManifestWriter, Provenance, groups, manifest_list, sequence_of, snapshot_id,
+    ListedManifest, ManifestWriter, Provenance, groups, list_name, manifest_list, sequence_of, snapshot_id,
 };
 use crate::iceberg::metadata::Snapshot;
 use crate::iceberg::published::folder::Folder;
@@ -118,7 +118,7 @@ impl SnapshotWriter<'_> {
         *self.stored = StoredManifests { known, listed: HashSet::new() };
 
         let list = manifest_list(&listed, id.cast_signed(), parent.map(u64::cast_signed), sequence_of(id));
-        let name = format!("snap-{id}-{:.16}.avro", blake3::hash(&list).to_hex().as_str());
+        let name = list_name(id, &list);
         self.folder.put(&name, list.into())?;
         Ok(self.folder.url_of(&name))
     }

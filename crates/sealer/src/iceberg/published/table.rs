@@ -9,7 +9,7 @@ use chunk_store::{Error, Manifest, ManifestChain, Store};
 
 use crate::iceberg::dataset::Dataset;
 use crate::iceberg::footers::Footers;
-use crate::iceberg::manifests::{ManifestWriter, listed_manifests, sequence_of, snapshot_id};
+use crate::iceberg::manifests::{ManifestWriter, sequence_of, snapshot_id};
 use crate::iceberg::metadata::{Operation, Snapshot, TableMetadata, Totals, summary};
 use crate::iceberg::published::folder::{Folder, location_of, version_name};
 use crate::iceberg::published::history::{Change, History, Position};
@@ -54,9 +54,9 @@ impl PublishedTable {
             .snapshots
             .last()
             .and_then(|current| current.manifest_list.strip_prefix(&files.url_of("")));
-        let list = list.map(|name| files.get(name)).transpose()?.flatten();
+        let listed = list.map(|name| files.manifests_of_list(name)).transpose()?.flatten();
         let names: HashSet<String> = files.names()?.into_iter().collect();
-        match list.and_then(|list| listed_manifests(&list)).filter(|listed| listed.is_subset(&names)) {
+        match listed.filter(|listed| listed.is_subset(&names)) {
             Some(listed) => manifests = StoredManifests::of_list(listed),
             // The store was moved, or its Avro files are lost or corrupt.
             None => metadata.snapshots.clear(),
@@ -250,8 +250,7 @@ impl PublishedTable {
         for name in lists.iter().filter_map(|url| url.rsplit('/').next()) {
             unused.remove(name);
             // No engine can read a snapshot whose list is lost or corrupt, so that needs no manifests.
-            let listed = self.files.get(name)?.and_then(|list| listed_manifests(&list));
-            for manifest in listed.unwrap_or_default() {
+            for manifest in self.files.manifests_of_list(name)?.unwrap_or_default() {
                 unused.remove(&manifest);
             }
         }
