@@ -335,13 +335,13 @@ impl FleetStore {
         let bytes =
             bytes.ok_or_else(|| Error::damaged(&object, "it is missing, although a plan refers to it"))?;
 
-        let share: Share = decode(&object, &bytes)?;
         let is_intact = digest(&bytes) == share_id.digest;
-        if !is_intact || share.keeps.len() > plan.stores.len() || share.hands_over.len() != share.keeps.len()
-        {
-            return Err(Error::damaged(object, "it differs from the object that the plan refers to"));
-        }
-        Ok(share)
+        let share: Option<Share> = is_intact.then(|| decode(&object, &bytes)).transpose()?;
+        share
+            .filter(|share| {
+                share.keeps.len() <= plan.stores.len() && share.hands_over.len() == share.keeps.len()
+            })
+            .ok_or_else(|| Error::damaged(object, "it differs from the object that the plan refers to"))
     }
 
     /// Writes a share. It has no effect until a plan that refers to it is published.

@@ -349,8 +349,12 @@ impl Publisher {
         let staged = &chunk.job.staging.path;
         match self.data_dir.disk.rename(staged, &chunk.target) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-                // For instance, what is left of the chunk that this one replaces.
-                self.data_dir.replace(&chunk.record.id, staged, &chunk.target)
+                match Manifest::read(&self.data_dir.disk, &chunk.target) {
+                    // A newer program has written the chunk.
+                    Err(newer) if newer.kind() == io::ErrorKind::Unsupported => Err(newer),
+                    // For instance, what is left of the chunk that this one replaces.
+                    _ => self.data_dir.replace(&chunk.record.id, staged, &chunk.target),
+                }
             }
             renamed => renamed,
         }

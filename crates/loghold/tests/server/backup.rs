@@ -194,6 +194,35 @@ fn no_corrupt_file_of_one_stream_prevents_the_backup_of_another() {
 }
 
 #[test]
+fn a_manifest_of_a_newer_version_is_not_given_up_and_does_not_prevent_the_backup_of_another_stream() {
+    let mut server = TestServer::start(SEAL_AT_ONCE);
+    server.seal_each("a", [1, 2]);
+    server.seal_each("b", [7]);
+    server.terminate();
+    let manifests = server.files("data/store/default/a/manifests");
+    let last = manifests.iter().filter(|name| name.contains("/0000")).max().unwrap();
+    let intact = server.read(last);
+    let newer = chunk_store::checksum::add(b"{\"rows\":[],\"version\":99}\n");
+    server.write(last, &newer);
+
+    assert_contains(server.fail(5, "backup data copy"), "requires a newer Loghold");
+    assert!(!server.read("copy/loghold.json").contains("unfinished"));
+
+    server.restart("");
+    assert_eq!(server.column("b", "n"), json!([7]));
+    let refused = server.program("stream accept-loss a --yes").output().unwrap();
+    assert!(!refused.status.success(), "{refused:?}");
+    assert_contains(String::from_utf8_lossy(&refused.stderr), "requires a newer Loghold");
+    server.terminate();
+    assert_eq!(server.files("data/store/default/a/manifests"), manifests);
+    assert_eq!(server.read(last).as_bytes(), newer);
+
+    server.write(last, intact);
+    server.restart("");
+    assert_eq!(server.column("a", "n"), json!([1, 2]));
+}
+
+#[test]
 fn a_full_backup_refuses_a_store_that_is_no_copy_of_its_own_and_the_advice_works() {
     let mut server = TestServer::start(&format!("--store ./store {SEAL_AT_ONCE}"));
     server.seal_each("a", [1]);

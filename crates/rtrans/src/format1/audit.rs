@@ -98,7 +98,7 @@ fn ranges_to_recheck(suspects: &[Finding], ids: Range<u64>, known_durable: Optio
 }
 
 /// Returns the number of entries in all index files, assuming the entry size of `parameters`.
-pub(crate) fn entries(disk: &Disk, parameters: &Parameters) -> Result<u64, Error> {
+fn entries(disk: &Disk, parameters: &Parameters) -> Result<u64, Error> {
     let files = Files::new(disk);
     let mut entries = 0u64;
     for dir in &list_dirs(&files)?.numbers {
@@ -133,4 +133,19 @@ pub(crate) fn snapshot(disk: &Disk, parameters: &Parameters) -> Result<Snapshot,
     };
     let dirs = list_dirs(&segments.files)?.numbers.into_iter().take(1).map(dir_path).collect();
     Ok(Snapshot { files, dirs, tail })
+}
+
+/// Returns true if these parameters fit all data files of a log, so that every entry of every
+/// index can be read.
+pub(crate) fn is_readable_with(disk: &Disk, parameters: &Parameters) -> Result<bool, Error> {
+    let watch = &mut |_| Ok(());
+    let mut audit = Audit::new(watch);
+    match self::audit(disk, parameters, &mut audit) {
+        Ok(()) => {
+            let indexed = entries(disk, parameters)?;
+            Ok(audit.findings.list.is_empty() && indexed > 0 && audit.findings.records == indexed)
+        }
+        Err(Error::Corrupt(_) | Error::Unsupported { .. }) => Ok(false),
+        Err(error) => Err(error),
+    }
 }

@@ -30,7 +30,7 @@ use std::sync::Arc;
 
 use crate::recovery::Recovery;
 
-pub(crate) use audit::{audit, entries, snapshot};
+pub(crate) use audit::{audit, is_readable_with, snapshot};
 pub(crate) use geometry::dir_path;
 pub(crate) use recover::open;
 pub(crate) use segments::SegmentSet;

@@ -121,21 +121,6 @@ fn metadata_corruption(error: Error) -> Result<Corruption, Error> {
     }
 }
 
-/// Returns true if these parameters fit all data files of a log of format 1, so that every entry of every
-/// index can be read.
-pub(crate) fn is_readable_with(disk: &Disk, parameters: &Parameters) -> Result<bool, Error> {
-    let watch = &mut |_| Ok(());
-    let mut audit = Audit::new(watch);
-    match format1::audit(disk, parameters, &mut audit) {
-        Ok(()) => {
-            let entries = format1::entries(disk, parameters)?;
-            Ok(audit.findings.list.is_empty() && entries > 0 && audit.findings.records == entries)
-        }
-        Err(Error::Corrupt(_) | Error::Unsupported { .. }) => Ok(false),
-        Err(error) => Err(error),
-    }
-}
-
 /// What a check has read from a consumer's file.
 struct PositionFile {
     name: ConsumerName,

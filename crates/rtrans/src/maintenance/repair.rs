@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use host::{Clock, Disk, if_exists};
 
-use super::check::{check_on, is_readable_with};
+use super::check::check_on;
 use crate::consumer_name::ConsumerName;
 use crate::control::Control;
 use crate::error::{Corruption, Error};
@@ -19,7 +19,7 @@ use crate::options::{Create, Options};
 use crate::parameters::{METADATA, METADATA_BYTES, Parameters};
 use crate::positions::{self, TRANSID};
 use crate::read::read_only::read_parameters;
-use crate::{format2, ownership};
+use crate::{format1, format2, ownership};
 
 /// A repair plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -268,7 +268,7 @@ fn find_parameters(disk: &Disk) -> Result<Option<Parameters>, Error> {
         // possible.
         for need_compress in [1, 0] {
             let defaults = Parameters { need_compress, ..Parameters::format_1() };
-            if is_lost && is_readable_with(disk, &defaults)? {
+            if is_lost && format1::is_readable_with(disk, &defaults)? {
                 return Ok(Some(defaults));
             }
         }

@@ -19,7 +19,7 @@ use crate::error::{Corruption, Error};
 use crate::format1;
 use crate::format2::{self, TailReader};
 use crate::newer_format::ensure_not_newer;
-use crate::parameters::{METADATA, METADATA_BYTES, Parameters};
+use crate::parameters::{METADATA, Parameters};
 use crate::store::Segments;
 use crate::tail_file::TAIL;
 
@@ -160,6 +160,9 @@ const MISSING: &str = "the file is missing, and without it the data files here c
                        from a backup, or from a new log with the same parameters; a backup that was cut short has none yet: \
                        remove it, and back up again";
 
+/// How much of `metadata` is read. That of a newer version may be longer than the known ones.
+const NEWER_METADATA_BYTES_MAX: usize = 4096;
+
 /// Reads the file `metadata`.
 pub(crate) fn read_parameters(disk: &Disk) -> Result<Parameters, Error> {
     let Some(file) = if_exists(disk.open_file(Path::new(METADATA)))? else {
@@ -168,19 +171,27 @@ pub(crate) fn read_parameters(disk: &Disk) -> Result<Parameters, Error> {
         }
         return Err(Error::NotALog { path: disk.root().to_owned() });
     };
-    // One byte more than a valid file has, to detect a longer one.
-    let mut bytes = [0; METADATA_BYTES + 1];
-    let filled = file.read_up_to_at(&mut bytes, 0)?;
-    let parameters = Parameters::decode(bytes.get(..filled).unwrap_or_default());
+    let mut buffer = [0; NEWER_METADATA_BYTES_MAX];
+    let filled = file.read_up_to_at(&mut buffer, 0)?;
+    let bytes = buffer.get(..filled).unwrap_or_default();
+    let parameters = Parameters::decode(bytes);
 
-    // The file has no checksum. A version is corrupt, and not newer, if it needs its second byte, or if the data files
-    // were written with other parameters.
-    if let [version, 0, ..] = bytes
+    // The file has no checksum. A version is corrupt, and not newer, if it needs its second byte, if the data files
+    // were written with other parameters, or if they are those of format 1.
+    if let [version, 0, ..] = *bytes
         && let Err(newer) = ensure_not_newer(Format::new("log", 2), version.into(), disk, Path::new(METADATA))
-        && format2::metadata_crc(disk)?
-            .is_none_or(|crc| crc == crc32fast::hash(bytes.get(..filled).unwrap_or_default()))
     {
-        return Err(newer);
+        let is_corrupt = match (format2::metadata_crc(disk)?, &parameters) {
+            (Some(crc), _) => crc != crc32fast::hash(bytes),
+            (None, Ok(read)) => {
+                let as_format_1 = Parameters { format_version: 1, ..*read };
+                as_format_1.validate().is_ok() && format1::is_readable_with(disk, &as_format_1)?
+            }
+            (None, Err(_)) => false,
+        };
+        if !is_corrupt {
+            return Err(newer);
+        }
     }
     parameters
 }

@@ -5,6 +5,7 @@ use std::io;
 use std::path::Path;
 
 use host::{Disk, if_exists};
+use versioned::{Format, NewerFormat};
 
 use crate::error::Error;
 use crate::journal::image::JournalPosition;
@@ -44,8 +45,21 @@ impl LocalPosition {
         if let Some(position) = LocalPosition::decode(&bytes) {
             return Ok(position);
         }
+        LocalPosition::ensure_not_newer(&bytes)
+            .map_err(|newer| Error::undecodable(&dir.root().join(FILE), newer.into()))?;
         let is_empty = dir.tables()?.is_empty() && dir.pending_removals()?.is_empty();
         Ok(LocalPosition { is_covered: is_empty, ..LocalPosition::EMPTY })
+    }
+
+    /// The first checksum covers the magic number, whose last character is the version.
+    fn ensure_not_newer(bytes: &[u8; FILE_BYTES]) -> Result<(), NewerFormat> {
+        let (covered, rest) = bytes.split_at(FIRST_PART_BYTES - 4);
+        match covered.strip_prefix(b"LOGHSTA") {
+            Some([digit @ b'2'..=b'9', ..]) if rest.starts_with(&crc32fast::hash(covered).to_le_bytes()) => {
+                Format::new("journal position", 1).ensure_not_newer(u32::from(digit - b'0'))
+            }
+            _ => Ok(()),
+        }
     }
 
     fn decode(bytes: &[u8; FILE_BYTES]) -> Option<LocalPosition> {
@@ -104,5 +118,15 @@ mod tests {
         assert_eq!(LocalPosition::decode(&bytes), Some(LocalPosition { committed: 8, ..position }));
         bytes[8] ^= 1;
         assert_eq!(LocalPosition::decode(&bytes), None);
+    }
+
+    #[test]
+    fn another_version_is_newer_only_with_its_checksum() {
+        let mut bytes: [u8; FILE_BYTES] = LocalPosition::EMPTY.encode().try_into().unwrap();
+        bytes[7] = b'3';
+        assert_eq!(LocalPosition::ensure_not_newer(&bytes), Ok(()));
+        let crc = crc32fast::hash(&bytes[..28]);
+        bytes[28..32].copy_from_slice(&crc.to_le_bytes());
+        assert!(LocalPosition::ensure_not_newer(&bytes).is_err());
     }
 }

@@ -259,7 +259,11 @@ fn compress(bytes: &[u8]) -> Option<Vec<u8>> {
 /// Verifies and decodes the JSON footer of a journal object. Also returns the bytes between the magic number and the
 /// footer. The log data among them has its own checksums, and is not verified here.
 fn decode_footer<T: DeserializeOwned>(object: &[u8]) -> Result<(T, &[u8]), DecodeError> {
-    if let Some([digit @ b'1'..=b'9', ..]) = object.strip_prefix(b"LOGHJRN") {
+    // The checksum of version 1 does not cover the magic number, and that of a later version must. So another digit
+    // before a footer that verifies is a flipped bit.
+    if let Some([digit @ b'2'..=b'9', rest @ ..]) = object.strip_prefix(b"LOGHJRN")
+        && split_verified_json(rest).is_none()
+    {
         FORMAT.ensure_not_newer(u32::from(digit - b'0'))?;
     }
     Ok(decode_json(object.strip_prefix(MAGIC).ok_or("it does not begin like a journal object")?)?)
@@ -299,6 +303,8 @@ pub(crate) fn decode_extent(extent: Extent, stored: Bytes) -> Option<Bytes> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use sha2::{Digest, Sha256};
 
     use super::*;
@@ -332,6 +338,17 @@ mod tests {
 
     fn lines() -> Vec<u8> {
         (0..1000).flat_map(|number| format!("{{\"number\":{number}}}\n").into_bytes()).collect()
+    }
+
+    #[test]
+    fn a_flipped_bit_in_the_magic_number_is_corruption_and_a_later_footer_is_newer() {
+        let (object, _) = entry_of(&[b"hello"]);
+        for bit in 0..MAGIC.len() * 8 {
+            let mut flipped = object.to_vec();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            assert_matches!(Entry::decode(&flipped), Err(DecodeError::Corrupt(_)), "bit {bit}");
+        }
+        assert_matches!(Entry::decode(b"LOGHJRN2 and another footer"), Err(DecodeError::Newer(_)));
     }
 
     #[test]

@@ -147,12 +147,17 @@ fn ensure_not_standby(dir: &StreamsDir, claim: &ClaimedNamespace) -> Result<(), 
 
 /// Returns whether an error is about the contents of a stream. A failure of a disk or a store ends the backup instead.
 fn concerns_one_stream(error: &Error) -> bool {
-    use rtrans::Error::{BadParameters, Corrupt, NotALog, Unsupported};
+    use rtrans::Error::{BadParameters, Corrupt, NewerFormat, NotALog, Unsupported};
     match error {
         _ if error.is_name_collision() => true,
-        Error::Superseded(_) | Error::DataDir(_) | Error::Tables(sealer::Error::Damaged { .. }) => true,
+        Error::Superseded(_)
+        | Error::DataDir(_)
+        | Error::Tables(sealer::Error::Damaged { .. } | sealer::Error::NewerFormat { .. }) => true,
         Error::Log(error) | Error::Tables(sealer::Error::Log(error)) => {
-            matches!(error, Corrupt(_) | NotALog { .. } | BadParameters { .. } | Unsupported { .. })
+            matches!(
+                error,
+                Corrupt(_) | NewerFormat { .. } | NotALog { .. } | BadParameters { .. } | Unsupported { .. }
+            )
         }
         _ => false,
     }
@@ -232,7 +237,7 @@ impl BackupJob {
         }
         let is_in_store = match stores.source.read(table) {
             Ok(latest) => latest.metadata.is_some_and(|metadata| !metadata.is_removed),
-            Err(Error::Tables(sealer::Error::Damaged { .. })) => true,
+            Err(Error::Tables(sealer::Error::Damaged { .. } | sealer::Error::NewerFormat { .. })) => true,
             Err(error) => return Err(error),
         };
         Ok(is_in_store && !self.is_in_directory(table)?)
@@ -316,7 +321,7 @@ impl BackupJob {
                     chain = Some(copied_chain);
                     damage = lost.map(|lost| lost.to_string());
                 }
-                Err(error @ sealer::Error::Damaged { .. }) => {
+                Err(error @ (sealer::Error::Damaged { .. } | sealer::Error::NewerFormat { .. })) => {
                     damage = Some(format!("its table was skipped: {error}"));
                 }
                 Err(error) => return Err(error.into()),

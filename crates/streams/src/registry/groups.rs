@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use host::locked;
+use versioned::Format;
 
 use crate::error::{Error, Limit};
 use crate::log::group_name::{consumer_for_group, group_for_consumer};
@@ -86,7 +87,10 @@ impl Streams {
 
     /// Returns the membership states that [`StoreMembers`](crate::StoreMembers) has stored, skipping unreadable ones.
     pub fn stored_members(&self) -> Vec<Vec<u8>> {
-        self.node().map_or_default(|node| node.dir.members())
+        let mut stored = self.node().map_or_default(|node| node.dir.members());
+        // Clients rebuild a group by joining it again.
+        stored.retain(|json| Format::new("members file", 1).version_of(json).is_ok());
+        stored
     }
 
     /// Removes a group and its offsets. Returns whether the group existed.

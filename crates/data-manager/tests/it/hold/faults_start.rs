@@ -1,13 +1,15 @@
 //! Tests starts with unreadable files, or with other things in the place of the data manager's own files and
 //! directories. None of them may prevent the start or lose a chunk.
 
+use std::assert_matches;
 use std::path::Path;
 
 use crate::hold::fixture::scripted::{Manner, Scripted};
-use crate::hold::fixture::{PATIENCE, World, id, is_whole, wide_id};
+use crate::hold::fixture::{PATIENCE, World, expect_event, id, is_whole, wide_id};
 use data_manager::data_chunk::hex_id;
 use data_manager::data_manager::{DataManagerImpl, Parts};
 use data_manager::error::ErrorKind;
+use data_manager::event::Event;
 use data_manager::options::Options;
 
 const FILES: [(&str, u64); 2] = [("blocks.parquet", 1_000), ("logs.parquet", 2_000)];
@@ -237,4 +239,30 @@ async fn what_a_killed_run_had_only_taken_room_for_is_not_shown_as_done() {
     let status = hold.status(wide_id(1)).expect("it is known");
     assert_eq!((status.bytes_done, status.bytes_total), (0, Some(1_000)));
     hold.close_in_task().await;
+}
+
+#[test]
+fn a_download_does_not_replace_a_chunk_of_a_newer_version() {
+    let world = World::with(1, &FILES);
+    let chunk = world.chunk_of(1, &FILES, "");
+    let hold = world.open();
+    hold.download_chunk(chunk.clone()).unwrap();
+    hold.wait_chunk(id(1), PATIENCE).unwrap();
+    let manifest = hold.get_chunk(id(1)).unwrap().path().join("_chunk.json");
+    hold.close();
+    drop(hold);
+
+    let keys = "{\n  \"format\": 99";
+    let newer = format!("{keys},\n  \"check\": \"{:08x}\"\n}}\n", crc32fast::hash(keys.as_bytes()));
+    std::fs::write(&manifest, &newer).unwrap();
+    std::fs::remove_dir_all(world.path().join("hold/.catalogue")).unwrap();
+
+    let hold = world.open();
+    let mut watch = hold.watch();
+    hold.download_chunk(chunk).unwrap();
+    let outcome = expect_event(&mut watch, "an outcome", |event| {
+        matches!(event, Event::Ready(_) | Event::Failed { .. })
+    });
+    assert_matches!(outcome, Event::Failed { reason, .. } if reason.contains("requires a newer Loghold"));
+    assert_eq!(std::fs::read_to_string(&manifest).unwrap(), newer);
 }

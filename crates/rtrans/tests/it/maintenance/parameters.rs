@@ -1,4 +1,4 @@
-//! Tests logs that have lost the file `metadata`.
+//! Tests logs whose file `metadata` is lost, or has another version.
 
 use std::assert_matches;
 use std::path::{Path, PathBuf};
@@ -52,6 +52,30 @@ fn a_log_without_parameters_is_refused_with_the_way_out_and_stays_as_it_is() {
         assert_matches!(Reader::open_on(&disk), Err(Error::Corrupt(_)));
         assert_eq!(data_files(&disk), before);
     }
+}
+
+#[test]
+fn a_version_is_newer_unless_the_data_files_contradict_it() {
+    let template = tempfile::tempdir().unwrap();
+    Log::open(template.path(), options(Some(Parameters::format_1()), Create::New)).unwrap().close().unwrap();
+    let mut bytes = [0; 28];
+    let file = Disk::open(template.path()).unwrap().open_file(Path::new("metadata")).unwrap();
+    file.read_exact_at(&mut bytes, 0).unwrap();
+    bytes[0] = 3;
+    let check = |disk: &Disk| {
+        disk.publish_file(Path::new("metadata"), &bytes).unwrap();
+        check_on(disk)
+    };
+    for parameters in [Parameters::format_1(), Parameters::format_2()] {
+        let (_dir, disk) = without_metadata(parameters);
+        assert_eq!(check(&disk).unwrap().list[0].at.path, Path::new("metadata"), "{parameters:?}");
+    }
+
+    let dir = tempfile::tempdir().unwrap();
+    let disk = Disk::open(dir.path()).unwrap();
+    assert_matches!(check(&disk), Err(Error::NewerFormat { .. }));
+    let opened = Log::open_on(&disk, &Clock::system(), options(None, Create::IfMissing));
+    assert_matches!(opened, Err(Error::NewerFormat { .. }));
 }
 
 #[test]
