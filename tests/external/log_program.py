@@ -52,10 +52,10 @@ class LogProgram:
         return unframed(self.run("read", "-o", "raw", "--framed", *words, code=code).stdout)
 
     def check(self):
-        return json.loads(self.run("check", "--json").stdout)
+        return json.loads(self.run("check", "-o", "json").stdout)
 
     def consumers(self):
-        return {one["name"]: one for one in json.loads(self.run("consumers", "--json").stdout)}
+        return {one["name"]: one for one in json.loads(self.run("consumers", "-o", "json").stdout)}
 
 
 class Process:

@@ -31,7 +31,7 @@ class ServedLog(LogProgram):
         self.serving = None
 
     def json(self, *words: object) -> typing.Any:
-        return json.loads(self.run(*words, "--json").stdout)
+        return json.loads(self.run(*words, "-o", "json").stdout)
 
     def plan(self, more: str = "") -> str:
         """Writes a plan that seals four records into each chunk, and returns its path."""

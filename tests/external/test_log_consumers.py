@@ -141,7 +141,7 @@ def test_a_position_that_was_printed_survives_a_kill_and_none_is_ahead_of_what_w
         call = dice.choice(COMMIT_CALLS)
         # The command makes few calls of each kind. A kill after the last one never happens.
         when = dice.randint(1, 12 if call in ("openat2", "close") else 3)
-        run = log.run("commit", "one", asked, "--json", code=None, before=strace(call, "signal=KILL", when))
+        run = log.run("commit", "one", asked, "-o", "json", code=None, before=strace(call, "signal=KILL", when))
         found = position(log, "one")
         assert held <= found <= asked and found in (held, asked), f"{found}, was {held}, asked for {asked}: {run}"
         if run.stdout.strip():

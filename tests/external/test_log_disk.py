@@ -262,7 +262,7 @@ def test_a_flipped_bit_anywhere_is_reported_or_changes_no_record(binary, place, 
         before = path.read_bytes()
         path.write_bytes(before[:at] + bytes([before[at] ^ bit]) + before[at + 1 :])
         read = log.run("read", "-o", "raw", "--framed", code=None)
-        checked = log.run("check", "--json", code=None)
+        checked = log.run("check", "-o", "json", code=None)
         is_reported = read.code != 0 or checked.code != 0 or checked.stdout.strip() != b"[]"
         records = unframed(read.stdout)
         assert records == wanted or is_reported, f"{path} at {at}, bit {bit}"

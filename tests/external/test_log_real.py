@@ -48,7 +48,7 @@ def test_real_records_come_back_byte_by_byte_in_every_way_of_reading(filled, lin
 
 def test_real_records_are_found_by_their_time(filled, lines):
     log, _ = filled
-    if json.loads(log.run("ls", "--json").stdout)["format_version"] == 1:
+    if json.loads(log.run("ls", "-o", "json").stdout)["format_version"] == 1:
         refused = log.run("read", "--since", "1h", code=2)
         assert "format 1" in refused.stderr
         return
@@ -97,7 +97,7 @@ def test_real_records_go_through_a_backup_and_an_import_into_the_other_format(fi
     assert copy.records() == lines
     assert copy.consumers()["sealer"]["position"] == 100
     assert copy.check() == []
-    version = json.loads(log.run("ls", "--json").stdout)["format_version"]
+    version = json.loads(log.run("ls", "-o", "json").stdout)["format_version"]
     other = LogProgram(binary, place / "other")
     other.run("import", log.directory, "--create", "--format-version", 3 - version)
     assert other.records() == lines

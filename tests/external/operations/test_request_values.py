@@ -200,7 +200,7 @@ def test_a_variable_for_a_switch_is_obeyed_or_refused(log: ServedLog) -> None:
     hold = Hold(log.binary, log.place / "data")
     (log.place / "settings.toml").write_text("json-messages = true\n")
     hold.environment["LOGHOLD_JSON_MESSAGES"] = "false"
-    shown = json.loads(hold.run("config", "show", "--config", log.place / "settings.toml", "--json").stdout)
+    shown = json.loads(hold.run("config", "show", "--config", log.place / "settings.toml", "-o", "json").stdout)
     assert [one["value"] for one in shown if one["name"] == "json-messages"] == ["false"]
     hold.environment["LOGHOLD_JSON_MESSAGES"] = "maybe"
     assert "maybe" in hold.run("config", "show", code=2).stderr

@@ -83,8 +83,8 @@ def test_requests_get_what_is_left_and_miss_nothing(log: ServedLog, left: list[i
 
 def test_a_dry_run_answers_as_the_trim_does(log: ServedLog, left: list[int]) -> None:
     for before, code in ((99, 3), (3, 0), (11, 0)):
-        dry = log.run("trim", "--before", before, "--dry-run", "--json", code=code)
-        assert dry.stdout == log.run("trim", "--before", before, "--json", code=code).stdout
+        dry = log.run("trim", "--before", before, "--dry-run", "-o", "json", code=code)
+        assert dry.stdout == log.run("trim", "--before", before, "-o", "json", code=code).stdout
 
 
 def test_ids_go_on_after_a_rollback_and_in_a_backup(log: ServedLog, left: list[int]) -> None:

@@ -80,16 +80,16 @@ fn what_was_sealed_is_fetched_and_what_was_replaced_goes() {
     let run = program.run(&["apply", "--from", &url]);
     assert_eq!(run.code, 0, "{run:?}");
     assert_eq!(run.stdout.lines().count(), 2, "{run:?}");
-    let again = program.run(&["apply", "--from", &url, "--json"]);
+    let again = program.run(&["apply", "--from", &url, "-o", "json"]);
     assert_eq!(again.json().as_array().unwrap().len(), 2, "one document: {again:?}");
     let lines = program.run(&["apply", "--from", &url, "-o", "jsonl"]);
     assert_eq!(lines.stdout.lines().count(), 2, "{lines:?}");
     assert_eq!(program.run(&["chunk", "wait", "trial", "0..20"]).code, 0);
 
     sealed.seal(0, 19, &[&one, &two]);
-    let run = program.run(&["apply", "--from", &url, "--json"]);
+    let run = program.run(&["apply", "--from", &url, "-o", "json"]);
     assert_eq!((run.code, run.json()[0]["sequence"].as_u64()), (0, Some(3)), "{run:?}");
-    let left = program.run(&["chunk", "ls", "--json", "--state", "ready"]).json();
+    let left = program.run(&["chunk", "ls", "-o", "json", "--state", "ready"]).json();
     assert_eq!(left.as_array().unwrap().len(), 1, "{left}");
     assert_eq!(left[0]["block_range"]["end"], 20);
 }
@@ -149,7 +149,7 @@ fn a_manifest_that_is_missing_or_damaged_and_a_store_that_is_none_are_said() {
 
 /// The hold's position as a consumer of a log.
 fn hold_position(program: &Program, log: &str) -> Option<u64> {
-    let consumers = program.run(&["log", "consumers", "--log", log, "--json"]).json();
+    let consumers = program.run(&["log", "consumers", "--log", log, "-o", "json"]).json();
     let hold = consumers.as_array().unwrap().iter().find(|consumer| consumer["name"] == "worker-1");
     hold.expect("the hold is no consumer")["position"].as_u64()
 }

@@ -12,7 +12,7 @@ fn dataset_dir(program: &Program) -> std::path::PathBuf {
 }
 
 fn listed(program: &Program) -> usize {
-    program.run(&["chunk", "ls", "--json"]).json().as_array().unwrap().len()
+    program.run(&["chunk", "ls", "-o", "json"]).json().as_array().unwrap().len()
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn what_is_away_is_told_apart_and_can_be_forgotten() {
     assert_eq!(program.run(&["chunk", "verify"]).code, 5, "it is said once");
     let run = program.run(&["chunk", "ls"]);
     assert!(run.stdout.is_empty() && run.stderr.contains("3 chunks are away"), "{run:?}");
-    let away = program.run(&["chunk", "ls", "--state", "away", "--json"]).json();
+    let away = program.run(&["chunk", "ls", "--state", "away", "-o", "json"]).json();
     assert_eq!(away[0]["state"], "away");
     assert_eq!(program.run(&["chunk", "verify"]).code, 0);
     assert_eq!(program.run(&["chunk", "rm", "--dataset", "trial"]).code, 0);
@@ -61,7 +61,7 @@ fn chunks_that_were_copied_into_a_hold_that_has_none_are_listed_and_found_at_onc
     let program = Program::with_three_chunks();
     let dir = dataset_dir(&program);
     let away = program.path("away");
-    for words in [&["chunk", "ls", "--json"][..], &["chunk", "find", "trial", "5", "--json"]] {
+    for words in [&["chunk", "ls", "-o", "json"][..], &["chunk", "find", "trial", "5", "-o", "json"]] {
         let copied = std::process::Command::new("cp").arg("-r").args([&dir, &away]).status();
         assert!(copied.unwrap().success());
         assert_eq!(program.run(&["chunk", "rm", "--dataset", "trial"]).code, 0);
@@ -86,7 +86,7 @@ fn a_damaged_chunk_is_put_aside_whole_also_by_the_next_start() {
     assert_eq!(names.len(), 1, "{names:?}");
     assert_eq!(names_in(&aside.join(&names[0])), ["_chunk.json", "blocks.parquet"]);
     // A `find` may have begun to download the chunk again, which leaves it partial.
-    let ready = program.run(&["chunk", "ls", "--state", "ready", "--json"]).json();
+    let ready = program.run(&["chunk", "ls", "--state", "ready", "-o", "json"]).json();
     let ids: Vec<_> = ready.as_array().unwrap().iter().map(|chunk| chunk["id"].as_str().unwrap()).collect();
     assert_eq!(ids, [id_of(2), id_of(3)]);
 }

@@ -22,7 +22,7 @@ fn states(run: &Run) -> Vec<(String, String)> {
 fn what_was_got_is_listed_in_order_of_blocks() {
     let program = Program::with_three_chunks();
     let ready = |byte: u8| (id_of(byte), "ready".to_string());
-    assert_eq!(states(&program.run(&["chunk", "ls", "--json"])), [ready(1), ready(2), ready(3)]);
+    assert_eq!(states(&program.run(&["chunk", "ls", "-o", "json"])), [ready(1), ready(2), ready(3)]);
     let lines = program.run(&["chunk", "ls", "-o", "jsonl", "--dataset", "trial", "--state", "ready"]).stdout;
     assert_eq!(lines.lines().count(), 3);
     let table = program.run(&["chunk", "ls"]).stdout;
@@ -52,7 +52,7 @@ fn a_block_is_found_with_its_path_and_id() {
     let (path, id) = run.stdout.trim_end().split_once("  ").unwrap();
     assert_eq!(id, id_of(2));
     assert_eq!(read(&Path::new(path).join("blocks.parquet")), [2; 1_000]);
-    let json = program.run(&["chunk", "find", "trial", "19", "--json"]).json();
+    let json = program.run(&["chunk", "find", "trial", "19", "-o", "json"]).json();
     assert_eq!(json[0]["path"], path);
     assert_eq!(json[0]["block_range"]["end"], 20);
 }
@@ -82,7 +82,7 @@ fn what_is_not_here_ends_with_3_and_says_what_is() {
 
 /// The path of the chunk that has this block.
 fn path_of(program: &Program, block: &str) -> std::path::PathBuf {
-    let found = program.run(&["chunk", "find", "trial", block, "--json"]).json();
+    let found = program.run(&["chunk", "find", "trial", block, "-o", "json"]).json();
     found[0]["path"].as_str().unwrap().into()
 }
 
@@ -119,7 +119,7 @@ fn what_was_removed_or_cut_by_hand_is_not_handed_out() {
 fn what_was_removed_or_cut_by_hand_is_got_again() {
     let program = Program::with_three_chunks();
     remove_and_cut(&program);
-    let run = program.run(&["chunk", "get", "chunks.jsonl", "--allow-files", "--json"]);
+    let run = program.run(&["chunk", "get", "chunks.jsonl", "--allow-files", "-o", "json"]);
     assert_eq!(run.code, 0, "{run:?}");
     assert_eq!(states(&run), [1, 2, 3].map(|byte| (id_of(byte), "ready".to_string())));
     assert_eq!(read(&path_of(&program, "5").join("blocks.parquet")), [1; 1_000]);
@@ -211,7 +211,7 @@ fn what_may_become_or_was_a_data_directory_is_taken_for_one() {
         names_in(&program.path(name));
     }
     for (dir, chunks) in [("sqd", 1), ("copied", 0), ("empty", 0), ("new_disk", 0)] {
-        let run = program.run(&["chunk", "ls", "--json", "--data-dir", dir]);
+        let run = program.run(&["chunk", "ls", "-o", "json", "--data-dir", dir]);
         assert_eq!(run.code, 0, "{dir}: {run:?}");
         assert_eq!(run.json().as_array().unwrap().len(), chunks, "{dir}: {run:?}");
     }
@@ -313,18 +313,18 @@ fn why_tells_all_of_a_chunk() {
     ] {
         assert!(run.stdout.lines().any(|found| found == line), "{line}: {}", run.stdout);
     }
-    assert_eq!(program.run(&["chunk", "why", "trial", "12", "--json"]).json()[0]["state"], "ready");
+    assert_eq!(program.run(&["chunk", "why", "trial", "12", "-o", "json"]).json()[0]["state"], "ready");
 }
 
 #[test]
 fn removing_takes_whole_chunks_only() {
     let program = Program::with_three_chunks();
-    let run = program.run(&["chunk", "rm", "--dataset", "trial", "--blocks", "5..40", "--json"]);
+    let run = program.run(&["chunk", "rm", "--dataset", "trial", "--blocks", "5..40", "-o", "json"]);
     assert_eq!(run.code, 0, "{run:?}");
     let removed = |byte: u8| (id_of(byte), "removed".to_string());
     assert_eq!(states(&run), [removed(2), removed(3)]);
     assert!(run.stderr.contains("1 chunk is kept"), "{}", run.stderr);
-    let run = program.run(&["chunk", "rm", "0x0101", "--json"]);
+    let run = program.run(&["chunk", "rm", "0x0101", "-o", "json"]);
     assert_eq!(states(&run), [removed(1)]);
     let left = program.run(&["chunk", "ls"]);
     assert_eq!(
@@ -338,7 +338,7 @@ fn a_damaged_chunk_is_healed_from_its_source() {
     let program = Program::with_three_chunks();
     let file = program.run(&["chunk", "files", "trial", "--blocks", "0..10"]).stdout;
     damage(file.trim_end().as_ref());
-    let run = program.run(&["chunk", "verify", "--json", "--allow-files"]);
+    let run = program.run(&["chunk", "verify", "-o", "json", "--allow-files"]);
     assert_eq!(run.code, 0, "{run:?}");
     let report = run.json();
     assert_eq!((&report[0]["id"], &report[0]["is_healed"]), (&Value::from(id_of(1)), &Value::from(true)));
@@ -419,10 +419,10 @@ fn a_path_that_is_not_utf_8_is_null_in_json_and_exact_in_a_url() {
         output.stdout
     };
     for words in [
-        &["files", "trial", "--blocks", "0..10", "--json"][..],
-        &["chunk", "find", "trial", "0", "--json"],
-        &["chunk", "ls", "--state", "ready", "--json"],
-        &["chunk", "why", "trial", "0", "--json"],
+        &["files", "trial", "--blocks", "0..10", "-o", "json"][..],
+        &["chunk", "find", "trial", "0", "-o", "json"],
+        &["chunk", "ls", "--state", "ready", "-o", "json"],
+        &["chunk", "why", "trial", "0", "-o", "json"],
         &["with", "trial", "0..10", "--", "sh", "-c", "cat \"$LOGHOLD_FILES_JSON\""],
     ] {
         let json: Value = serde_json::from_slice(&run(words)).unwrap();
@@ -433,7 +433,7 @@ fn a_path_that_is_not_utf_8_is_null_in_json_and_exact_in_a_url() {
     let plain = run(&["files", "trial", "--blocks", "0..10"]);
     let path = Path::new(OsStr::from_bytes(plain.strip_suffix(b"\n").unwrap()));
     assert_eq!(read(path), [1; 1_000], "lines are paths, byte for byte");
-    let text = Program::with_three_chunks().run(&["files", "trial", "--json"]).json();
+    let text = Program::with_three_chunks().run(&["files", "trial", "-o", "json"]).json();
     assert!(text[0]["path"].is_string() && text[0].get("path_url").is_none(), "{text}");
 }
 

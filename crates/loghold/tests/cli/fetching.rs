@@ -8,7 +8,7 @@ use crate::program::{Program, Run, Served, damage, descriptor, ended, id_of, nam
 const MIB: u64 = 1 << 20;
 
 fn get(program: &Program, arguments: &[&str], descriptors: &[String]) -> Run {
-    let all = [&["chunk", "get", "-", "--allow-private", "--json"], arguments].concat();
+    let all = [&["chunk", "get", "-", "--allow-private", "-o", "json"], arguments].concat();
     program.run_with(&all, &descriptors.join("\n"))
 }
 
@@ -167,7 +167,7 @@ fn control_c_ends_with_130_and_the_next_run_goes_on() {
     served.origin.set_fault("one", Plan::always(Fault::HangBody { after: 18 * MIB }));
     let program = Program::new();
     program.write("chunks.json", descriptor(1, 0, 10, &format!("{}#size={LEN}", served.url("one"))));
-    let child = program.start(&["chunk", "get", "chunks.json", "--allow-private", "--json"]);
+    let child = program.start(&["chunk", "get", "chunks.json", "--allow-private", "-o", "json"]);
     served.runtime.block_on(served.origin.wait_for_bytes(18 * MIB));
     send_signal(&child, "INT");
     let stopped = ended(child);
@@ -180,7 +180,7 @@ fn control_c_ends_with_130_and_the_next_run_goes_on() {
 
     served.origin.clear_faults();
     let sent_before = served.origin.bytes_sent();
-    let run = program.run(&["chunk", "get", "chunks.json", "--allow-private", "--json"]);
+    let run = program.run(&["chunk", "get", "chunks.json", "--allow-private", "-o", "json"]);
     assert_eq!(run.code, 0, "{run:?}");
     let sent = served.origin.bytes_sent() - sent_before;
     println!("{kept} bytes were kept, {sent} were sent by the second run");
@@ -203,17 +203,20 @@ fn the_parts_of_a_killed_download_are_shown_and_can_be_removed() {
         send_signal(&child, "KILL");
         ended(child);
 
-        let partial = row(&program.run(&["chunk", "ls", "--json"]), 1);
+        let partial = row(&program.run(&["chunk", "ls", "-o", "json"]), 1);
         assert_eq!((&partial["state"], &partial["bytes_total"]), (&"partial".into(), &LEN.into()));
         assert_eq!((&partial["dataset_name"], &partial["block_range"]["end"]), (&"trial".into(), &10.into()));
         assert!(partial["bytes"].as_u64().unwrap() > 0, "{partial}");
-        assert_eq!(program.run(&["status", "--json"]).json()["chunks"]["partial_bytes"], partial["bytes"]);
-        assert_eq!(row(&program.run(&["chunk", "why", "trial", "5", "--json"]), 1), partial);
+        assert_eq!(
+            program.run(&["status", "-o", "json"]).json()["chunks"]["partial_bytes"],
+            partial["bytes"]
+        );
+        assert_eq!(row(&program.run(&["chunk", "why", "trial", "5", "-o", "json"]), 1), partial);
 
-        let removed = program.run(&[&["chunk", "rm", "--json"], chosen].concat());
+        let removed = program.run(&[&["chunk", "rm", "-o", "json"], chosen].concat());
         assert_eq!((removed.code, &row(&removed, 1)["state"]), (0, &"removed".into()), "{removed:?}");
         assert!(names_in(&program.path("data/.staging")).is_empty());
-        assert_eq!(program.run(&["status", "--json"]).json()["data_dirs"][0]["staged_bytes"], 0);
+        assert_eq!(program.run(&["status", "-o", "json"]).json()["data_dirs"][0]["staged_bytes"], 0);
     }
 }
 
@@ -287,7 +290,7 @@ fn a_damaged_chunk_from_a_signed_address_says_what_to_do() {
     damage(&std::path::Path::new(&path).join("blocks.parquet"));
     // The source responds as it does to a request without a signature.
     served.origin.set_fault("one", Plan::always(Fault::Status(403)));
-    let run = program.run(&["chunk", "verify", "--json", "--allow-private"]);
+    let run = program.run(&["chunk", "verify", "-o", "json", "--allow-private"]);
     assert_eq!(run.code, 5, "{run:?}");
     let error = run.json()[0]["error"].as_str().unwrap().to_string();
     assert!(

@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::program::{Program, Run, descriptor, ended, id_of, names_in, read, rename, send_signal};
 
 fn leases(program: &Program) -> Value {
-    program.run(&["lease", "ls", "--json"]).json()
+    program.run(&["lease", "ls", "-o", "json"]).json()
 }
 
 fn with(program: &Program, script: &str) -> Run {
@@ -19,7 +19,7 @@ fn with(program: &Program, script: &str) -> Run {
 fn a_lease_is_taken_listed_renewed_and_broken() {
     let program = Program::with_three_chunks();
     let taken =
-        program.run(&["lease", "new", "trial", "0..20", "--name", "spring", "--owner", "me", "--json"]);
+        program.run(&["lease", "new", "trial", "0..20", "--name", "spring", "--owner", "me", "-o", "json"]);
     assert_eq!(taken.code, 0, "{taken:?}");
     assert_eq!(
         (&taken.json()[0]["name"], &taken.json()[0]["chunks"]),
@@ -29,7 +29,7 @@ fn a_lease_is_taken_listed_renewed_and_broken() {
     assert_eq!(again.code, 1, "{again:?}");
     assert!(again.stderr.contains("renew or break it"), "{again:?}");
 
-    let removed = program.run(&["chunk", "rm", "0x0101", "--json"]);
+    let removed = program.run(&["chunk", "rm", "0x0101", "-o", "json"]);
     assert_eq!((removed.code, &removed.json()[0]["state"]), (0, &Value::from("retired")));
     assert!(removed.stderr.contains("when these leases end: spring"), "{removed:?}");
     let listed = leases(&program);
@@ -37,9 +37,9 @@ fn a_lease_is_taken_listed_renewed_and_broken() {
     assert_eq!(listed[0]["held_back_bytes"], 1_000);
     let table = program.run(&["lease", "ls"]).stdout;
     assert!(table.contains("spring") && table.contains("1 (1000 B)") && table.contains("me"), "{table}");
-    assert_eq!(program.run(&["chunk", "why", "0x0101", "--json"]).json()[0]["leases"][0], "spring");
+    assert_eq!(program.run(&["chunk", "why", "0x0101", "-o", "json"]).json()[0]["leases"][0], "spring");
 
-    let renewed = program.run(&["lease", "renew", "spring", "--for", "2h", "--json"]);
+    let renewed = program.run(&["lease", "renew", "spring", "--for", "2h", "-o", "json"]);
     assert!(renewed.json()[0]["ends_in_ms"].as_u64().unwrap() > 3_600_000, "{renewed:?}");
     for (arguments, hint) in [
         (&["lease", "renew", "sprin"][..], "did you mean \"spring\""),
@@ -51,13 +51,13 @@ fn a_lease_is_taken_listed_renewed_and_broken() {
     }
     assert_eq!(program.run(&["lease", "break", "spring"]).code, 0);
     assert_eq!(leases(&program), Value::Array(Vec::new()));
-    assert_eq!(program.run(&["chunk", "ls", "--json"]).json().as_array().unwrap().len(), 2);
+    assert_eq!(program.run(&["chunk", "ls", "-o", "json"]).json().as_array().unwrap().len(), 2);
 }
 
 #[test]
 fn files_that_are_printed_with_a_lease_stay_when_their_chunks_are_removed() {
     let program = Program::with_three_chunks();
-    let run = program.run(&["files", "trial", "--blocks", "0..20", "--lease", "1h", "--json"]);
+    let run = program.run(&["files", "trial", "--blocks", "0..20", "--lease", "1h", "-o", "json"]);
     assert_eq!(run.code, 0, "{run:?}");
     let files = run.json();
     let name = files[0]["lease"].as_str().unwrap();
@@ -69,7 +69,7 @@ fn files_that_are_printed_with_a_lease_stay_when_their_chunks_are_removed() {
     assert_eq!(program.run(&["lease", "break", name]).code, 0);
     // The next program that opens the directory removes the files.
     assert_eq!(program.run(&["chunk", "ls"]).stdout, "");
-    let without = program.run(&["chunk", "files", "trial", "--json"]);
+    let without = program.run(&["chunk", "files", "trial", "-o", "json"]);
     assert_eq!(without.code, 3, "{without:?}");
 }
 
@@ -78,7 +78,7 @@ fn a_command_finds_its_files_and_they_stay_while_it_removes_their_chunks() {
     let program = Program::with_three_chunks();
     let binary = env!("CARGO_BIN_EXE_loghold");
     let script = format!(
-        "set -e; {binary} -q chunk rm --dataset trial; {binary} -q chunk ls --state ready; {binary} lease ls --json; \
+        "set -e; {binary} -q chunk rm --dataset trial; {binary} -q chunk ls --state ready; {binary} lease ls -o json; \
          echo \"$LOGHOLD_FILES\" | while read -r path; do head -c 1 \"$path\" | od -An -tu1; done"
     );
     let run = program.run(&["with", "trial", "0..20", "--table", "blocks", "--", "sh", "-c", &script]);
@@ -173,7 +173,7 @@ fn the_lease_is_renewed_while_the_command_runs() {
     let program = Program::with_three_chunks();
     let binary = env!("CARGO_BIN_EXE_loghold");
     let expires =
-        format!("{binary} lease ls --json | grep -o '\"expires_unix_ms\": [0-9]*' | tr -dc 0-9; echo");
+        format!("{binary} lease ls -o json | grep -o '\"expires_unix_ms\": [0-9]*' | tr -dc 0-9; echo");
     // Repeats until the end of the lease has moved, so the test ends with the first renewal.
     let script = format!(
         "first=$({expires}); for i in $(seq 200); do next=$({expires}); \
@@ -250,7 +250,7 @@ fn a_list_of_files_that_cannot_be_written_is_named_and_leaves_no_lease() {
     let run = program.run(&["with", "trial", "0..10", "--", "true"]);
     assert_eq!(run.code, 1, "{run:?}");
     assert!(run.stderr.contains("data/.lists/with-"), "{run:?}");
-    assert_eq!(program.run(&["lease", "ls", "--json"]).json(), Value::Array(Vec::new()));
+    assert_eq!(program.run(&["lease", "ls", "-o", "json"]).json(), Value::Array(Vec::new()));
 }
 
 #[test]

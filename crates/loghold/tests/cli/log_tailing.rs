@@ -58,7 +58,7 @@ fn a_consumer_takes_as_many_records_as_it_asks_for_and_is_done_with_no_more() {
     assert_eq!(take(&["--max", "1"]), "3\n");
     assert_eq!(take(&["--max", "2", "--type", "1"]), "4\n5\n");
     assert_eq!(take(&["-f", "--max", "1"]), "6\n");
-    let consumers = log(&program, &["consumers", "--json"], "").json();
+    let consumers = log(&program, &["consumers", "-o", "json"], "").json();
     assert_eq!(consumers[0]["position"].as_u64(), Some(6), "{consumers}");
     // If there are fewer records than requested, all of them are printed.
     assert_eq!(take(&["--max", "9000"]).lines().count(), 2_997);
@@ -72,7 +72,7 @@ fn a_consumer_that_follows_waits_until_as_many_came_as_it_asked_for() {
     assert_eq!(log(&program, &["append"], "four\nfive\n").code, 0);
     let run = ended(consumer);
     assert_eq!((run.code, run.stdout.as_str()), (0, "1\n2\n3\n4\n"), "{run:?}");
-    let consumers = log(&program, &["consumers", "--json"], "").json();
+    let consumers = log(&program, &["consumers", "-o", "json"], "").json();
     assert_eq!(consumers[0]["lag"].as_u64(), Some(1), "{consumers}");
 }
 
@@ -80,13 +80,13 @@ fn a_consumer_that_follows_waits_until_as_many_came_as_it_asked_for() {
 fn a_consumer_that_is_moved_is_printed_without_the_others() {
     let program = filled();
     for (name, id) in [("sealer", "1"), ("search", "2")] {
-        let moved = log(&program, &["commit", name, id, "--json"], "");
+        let moved = log(&program, &["commit", name, id, "-o", "json"], "");
         assert!(moved.stderr.contains("is a new consumer"), "{moved:?}");
     }
-    let moved = log(&program, &["commit", "search", "3", "--json"], "");
+    let moved = log(&program, &["commit", "search", "3", "-o", "json"], "");
     assert_eq!(moved.json(), serde_json::json!([{"name": "search", "position": 3, "lag": 0}]));
     assert_eq!(moved.stderr, "");
-    let none = log(&program, &["commit", "search", "0", "--json"], "").json();
+    let none = log(&program, &["commit", "search", "0", "-o", "json"], "").json();
     assert_eq!(none, serde_json::json!([{"name": "search", "position": null, "lag": 3}]));
     // The consumer is known, although it has no position.
     assert_eq!(log(&program, &["commit", "search", "0"], "").stderr, "");
@@ -146,10 +146,10 @@ fn a_consumer_that_is_removed_holds_back_no_trim_and_begins_anew() {
     assert!(blocked.code == 1 && blocked.stderr.contains("consumers rm"), "{blocked:?}");
     let unknown = log(&program, &["consumers", "rm", "daed"], "");
     assert!(unknown.code == 3 && unknown.stderr.contains("did you mean dead?"), "{unknown:?}");
-    let removed = log(&program, &["consumers", "rm", "dead", "--json"], "");
+    let removed = log(&program, &["consumers", "rm", "dead", "-o", "json"], "");
     assert_eq!(removed.json(), serde_json::json!([{"name": "dead", "position": 1, "lag": 2}]));
     assert_eq!(log(&program, &["consumers", "rm", "dead"], "").code, 3);
-    assert_eq!(log(&program, &["consumers", "--json"], "").json().as_array().map(Vec::len), Some(1));
+    assert_eq!(log(&program, &["consumers", "-o", "json"], "").json().as_array().map(Vec::len), Some(1));
     assert_eq!(ids(&program, &["tail", "--consumer", "dead"]), "1\n2\n3\n");
     assert_eq!(log(&program, &["trim", "--before", "3"], "").code, 0);
 }

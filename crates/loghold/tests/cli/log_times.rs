@@ -68,8 +68,10 @@ fn what_date_prints_says_which_time_it_is_wherever_the_user_is() {
 #[test]
 fn an_end_in_time_is_not_in_the_range_so_that_two_ranges_share_no_record() {
     let program = filled();
-    let time =
-        log(&program, &["read", "3", "--json"], "").json()[0]["appended_at"].as_str().unwrap().to_string();
+    let time = log(&program, &["read", "3", "-o", "json"], "").json()[0]["appended_at"]
+        .as_str()
+        .unwrap()
+        .to_string();
     let ids = |words: &[&str]| log(&program, &[&["read", "--ids"], words].concat(), "").stdout;
     let before = ids(&["--until", &time]);
     let from = ids(&["--since", &time]);

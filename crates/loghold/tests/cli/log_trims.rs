@@ -11,7 +11,7 @@ fn with_ten() -> Program {
 }
 
 fn trim(program: &Program, words: &[&str]) -> Run {
-    log(program, &[&["trim", "--json"], words].concat(), "")
+    log(program, &[&["trim", "-o", "json"], words].concat(), "")
 }
 
 fn first(run: &Run) -> Option<u64> {
@@ -79,7 +79,7 @@ fn everything_can_be_rolled_back_also_behind_a_trim_and_ids_go_on() {
     assert_eq!(first(&trim(&program, &["--before", "4"])), Some(4));
     let below = log(&program, &["truncate", "--after", "2"], "");
     assert!(below.code == 3 && below.stderr.contains("--after 0"), "{below:?}");
-    let all = log(&program, &["truncate", "--after", "0", "--json"], "");
+    let all = log(&program, &["truncate", "--after", "0", "-o", "json"], "");
     assert_eq!(all.code, 0, "{all:?}");
     assert_eq!(all.json(), serde_json::json!({"first": null, "last": null, "records_removed": 7}));
     assert_eq!(log(&program, &["append"], "new\n").stdout, "4\n");

@@ -140,7 +140,7 @@ fn a_doctor_measures_what_syncs_cost_where_a_log_is_and_leaves_nothing_there() {
     let listed =
         || host::Disk::open(&program.path("log")).unwrap().list(std::path::Path::new("")).unwrap().len();
     let before = listed();
-    let measured = log(&program, &["doctor", "--json"], "");
+    let measured = log(&program, &["doctor", "-o", "json"], "");
     assert_eq!(measured.code, 0, "{measured:?}");
     let report = measured.json();
     for figure in ["overwrite_p50_us", "overwrite_p99_us", "extend_p50_us", "extend_p99_us", "large_p50_us"] {
@@ -158,12 +158,12 @@ fn records_are_printed_for_people_for_scripts_and_as_they_are() {
     assert_eq!(log(&program, &["read", "2", "-o", "raw"], "").stdout, "two");
     assert_eq!(log(&program, &["read", "..=2", "-o", "raw"], "").stdout, "one\ntwo\n");
     assert_eq!(log(&program, &["read", "--last", "2", "--reverse", "--ids"], "").stdout, "3\n2\n");
-    let json = log(&program, &["read", "1", "--json"], "").json();
+    let json = log(&program, &["read", "1", "-o", "json"], "").json();
     assert_eq!(
         (json[0]["id"].as_u64(), json[0]["type"].as_u64(), json[0]["text"].as_str()),
         (Some(1), Some(7), Some("one"))
     );
-    assert_eq!(log(&program, &["read", "--ids", "--json", "2.."], "").json(), serde_json::json!([2, 3]));
+    assert_eq!(log(&program, &["read", "--ids", "-o", "json", "2.."], "").json(), serde_json::json!([2, 3]));
 }
 
 #[test]
@@ -199,13 +199,13 @@ fn an_import_that_was_cut_off_is_gone_on_with_and_copies_nothing_twice() {
     assert_eq!(to(&["append", "--create"], "own\n").code, 0);
     assert_eq!(to(&["append", "--type", "7"], "one\ntwo\n").code, 0);
     program.write("new/importing", "after 1\nfrom log\n");
-    let again = to(&["import", "log", "--json"], "");
+    let again = to(&["import", "log", "-o", "json"], "");
     assert!(again.code == 0 && again.stderr.contains("began after record 1"), "{again:?}");
     assert_eq!((again.json()["records"].as_u64(), again.json()["found"].as_u64()), (Some(1), Some(2)));
     assert_eq!(to(&["read", "-o", "raw"], "").stdout, "own\none\ntwo\nthree\n");
     assert!(!program.path("new/importing").exists());
     // A finished run is repeated when it is requested again.
-    assert_eq!(to(&["import", "log", "--json"], "").json()["records"].as_u64(), Some(3));
+    assert_eq!(to(&["import", "log", "-o", "json"], "").json()["records"].as_u64(), Some(3));
     assert_eq!(to(&["read", "--ids", "--type", "7"], "").stdout, "2\n3\n4\n5\n6\n7\n");
 }
 
@@ -326,7 +326,7 @@ fn damage_in_a_directory_whose_name_is_no_text_is_at_a_path_that_is() {
     program.write("log/metadata", "?");
     rename(&program.path("log"), &dir);
     let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_loghold"));
-    let output = command.args(["log", "check", "--json"]).env("LOGHOLD_LOG", &dir).output().unwrap();
+    let output = command.args(["log", "check", "-o", "json"]).env("LOGHOLD_LOG", &dir).output().unwrap();
     assert_eq!(output.status.code(), Some(5), "{output:?}");
     let json: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(json[0]["path"], "metadata", "{json}");
@@ -347,7 +347,7 @@ fn what_is_not_there_is_told_with_3_and_what_is() {
 #[test]
 fn a_consumer_goes_on_where_it_was_and_holds_a_trim_back_until_it_is_forced() {
     let program = filled();
-    let first = log(&program, &["commit", "sealer", "1", "--json"], "").json();
+    let first = log(&program, &["commit", "sealer", "1", "-o", "json"], "").json();
     assert_eq!(first[0]["lag"].as_u64(), Some(2));
     let refused = log(&program, &["trim", "--before", "3"], "");
     assert!(refused.code == 1 && refused.stderr.contains("sealer (at 1)"), "{refused:?}");
@@ -356,7 +356,7 @@ fn a_consumer_goes_on_where_it_was_and_holds_a_trim_back_until_it_is_forced() {
     assert_eq!(log(&program, &["trim", "--before", "3"], "").code, 0);
     assert_eq!(log(&program, &["read", "1"], "").code, 3);
     assert_eq!(
-        log(&program, &["truncate", "--after", "3", "--json"], "").json()["records_removed"].as_u64(),
+        log(&program, &["truncate", "--after", "3", "-o", "json"], "").json()["records_removed"].as_u64(),
         Some(0)
     );
 }
@@ -367,7 +367,7 @@ fn a_check_of_a_whole_log_prints_nothing_and_one_of_a_damaged_log_ends_with_5() 
     assert_eq!(
         (
             log(&program, &["check"], "").stdout.as_str(),
-            log(&program, &["check", "--json"], "").stdout.as_str()
+            log(&program, &["check", "-o", "json"], "").stdout.as_str()
         ),
         ("", "[]\n")
     );
@@ -376,7 +376,7 @@ fn a_check_of_a_whole_log_prints_nothing_and_one_of_a_damaged_log_ends_with_5() 
     let at = bytes.windows(3).position(|window| window == b"two").unwrap();
     bytes[at] ^= 1;
     program.write("log/0/data.0", bytes);
-    let checked = log(&program, &["check", "--json"], "");
+    let checked = log(&program, &["check", "-o", "json"], "");
     assert_eq!((checked.code, checked.json()[0]["severity"].as_str()), (5, Some("damage")));
     let planned = log(&program, &["repair"], "");
     assert!(planned.code == 5 && planned.stdout.contains("needs --give-up"), "{planned:?}");

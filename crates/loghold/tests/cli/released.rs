@@ -65,7 +65,7 @@ fn a_hold_that_it_wrote_opens_with_its_leases_and_the_chunks_of_others() {
 fn a_chunk_with_manifest_2_is_verified_and_found_damaged() {
     let program = Program::new();
     let hold = copy_fixture("chunk-2", &program.path("hold"));
-    let verify = || program.run(&["chunk", "verify", "--data-dir", hold.to_str().unwrap(), "--json"]);
+    let verify = || program.run(&["chunk", "verify", "--data-dir", hold.to_str().unwrap(), "-o", "json"]);
     let sound = verify();
     assert_eq!((sound.code, sound.json()), (0, serde_json::json!([])), "{sound:?}");
     assert!(sound.stderr.contains("1 chunk is intact"), "{sound:?}");
@@ -94,7 +94,7 @@ fn a_store_that_it_sealed_is_read_whole_and_sealed_on() {
         .collect();
     let appended = program.run_with(&["log", "append", "--log", log, "--type", "1"], &lines.join("\n"));
     assert_eq!(appended.code, 0, "{appended:?}");
-    let sealed = program.run(&["seal", "--log", log, "--plan", plan, "--json"]).json();
+    let sealed = program.run(&["seal", "--log", log, "--plan", plan, "-o", "json"]).json();
     assert_eq!((&sealed[0]["sequence"], &sealed[0]["first_block"]), (&5.into(), &30.into()), "{sealed}");
     let all = program.run(&["read", &url, "0..=39", "-o", "jsonl"]);
     assert_eq!(all.stdout.lines().count(), 40, "{all:?}");
@@ -117,7 +117,7 @@ fn a_store_keeps_the_types_that_it_began_with() {
         let plan = fs::read_to_string(dir.join("plan.toml")).unwrap().replace("file://STORE", &url);
         let seal = |plan: String| {
             let plan = program.write("here.toml", plan);
-            program.run(&["seal", "--log", &log, "--plan", plan.to_str().unwrap(), "--json"])
+            program.run(&["seal", "--log", &log, "--plan", plan.to_str().unwrap(), "-o", "json"])
         };
         let other = seal(plan.replace("\"price\", type = \"f64\"", "\"price\", type = \"utf8\""));
         assert!(other.code == 2 && other.stderr.contains("the type f64"), "{name}: {other:?}");
@@ -151,6 +151,6 @@ fn a_continued_store_is_read_and_sealed_on() {
     assert_eq!(read.stdout, "a\nb\nx\ny\nz\n", "{read:?}");
     let refused = program.run(&["log", "truncate", "--log", &log, "--after", "1"]);
     assert!(refused.code == 1 && refused.stderr.contains("archive"), "{refused:?}");
-    let sealed = program.run(&["seal", "--end", "--plan", "plan.toml", "--log", &log, "--json"]).json();
+    let sealed = program.run(&["seal", "--end", "--plan", "plan.toml", "--log", &log, "-o", "json"]).json();
     assert_eq!(sealed[0]["first_transid"], 5, "{sealed}");
 }

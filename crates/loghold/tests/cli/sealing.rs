@@ -46,7 +46,7 @@ fn sealed_chunks_are_one_document_or_one_table() {
     assert!(lines[1].starts_with("1 ") && lines[2].starts_with("2 "), "{table:?}");
 
     let program = with_a_plan();
-    let sequences: Vec<Value> = seal(&program, &["--json"])
+    let sequences: Vec<Value> = seal(&program, &["-o", "json"])
         .json()
         .as_array()
         .unwrap()
@@ -54,7 +54,11 @@ fn sealed_chunks_are_one_document_or_one_table() {
         .map(|chunk| chunk["sequence"].clone())
         .collect();
     assert_eq!(sequences, [1, 2]);
-    assert_eq!(seal(&program, &["--json"]).json(), Value::Array(Vec::new()), "nothing is left to be sealed");
+    assert_eq!(
+        seal(&program, &["-o", "json"]).json(),
+        Value::Array(Vec::new()),
+        "nothing is left to be sealed"
+    );
 }
 
 #[test]
@@ -63,14 +67,14 @@ fn a_plan_is_read_with_the_log_of_the_environment() {
     assert_eq!(seal(&program, &[]).code, 0);
     let log = program.path("log");
     for (variable, expected) in [(None, 20), (Some(""), 20), (log.to_str(), 25)] {
-        let read = program.run_in(&["read", "--plan", "plan.toml", "0..", "--json"], variable);
+        let read = program.run_in(&["read", "--plan", "plan.toml", "0..", "-o", "json"], variable);
         assert_eq!(blocks(&read), (0..expected).collect::<Vec<u64>>(), "{variable:?}: {read:?}");
-        let found = program.run_in(&["find", "--plan", "plan.toml", "22", "--json"], variable);
+        let found = program.run_in(&["find", "--plan", "plan.toml", "22", "-o", "json"], variable);
         assert_eq!(found.code, if expected > 22 { 0 } else { 3 }, "{variable:?}: {found:?}");
     }
     // If only the store is named, the log of the environment is ignored.
     let url = format!("file://{}", program.path("store").display());
-    let alone = program.run_in(&["read", &url, "0..", "--json"], log.to_str());
+    let alone = program.run_in(&["read", &url, "0..", "-o", "json"], log.to_str());
     assert_eq!(blocks(&alone).len(), 20, "{alone:?}");
 }
 
@@ -175,13 +179,13 @@ fn chunks_that_are_held_are_read_from_there() {
     assert_eq!(seal(&program, &[]).code, 0);
     let url = format!("file://{}", program.path("store").display());
     // `--data-dir` is meant for other commands. A hold that does not exist yet changes nothing.
-    let before = program.run(&["read", &url, "0..20", "--json", "--data-dir", "not/yet"]);
+    let before = program.run(&["read", &url, "0..20", "-o", "json", "--data-dir", "not/yet"]);
     assert_eq!((before.code, blocks(&before).len()), (0, 20), "{before:?}");
     assert_eq!(program.run(&["apply", "--from", &url]).code, 0);
     remove_all(&program.path("store/chunks"));
-    let read = program.run(&["read", &url, "0..20", "--json"]);
+    let read = program.run(&["read", &url, "0..20", "-o", "json"]);
     assert_eq!((read.code, blocks(&read).len()), (0, 20), "{read:?}");
-    let without = program.run(&["read", &url, "0..20", "--json", "--data-dir", "store"]);
+    let without = program.run(&["read", &url, "0..20", "-o", "json", "--data-dir", "store"]);
     assert!(without.code == 5 && without.stderr.contains("it is missing"), "{without:?}");
 }
 
@@ -193,8 +197,8 @@ fn what_is_printed_before_a_failure_is_a_whole_document() {
     let chunks = program.path("store/chunks");
     let second = names_in(&chunks).into_iter().find(|name| name.to_string_lossy().starts_with("10-19-"));
     remove_all(&chunks.join(second.unwrap()));
-    let read = program.run(&["read", &url, "0..20", "--json"]);
+    let read = program.run(&["read", &url, "0..20", "-o", "json"]);
     assert_eq!((read.code, blocks(&read)), (5, (0..10).collect()), "{read:?}");
-    let applied = program.run(&["apply", "--from", &url, "--patience", "1s", "--json"]);
+    let applied = program.run(&["apply", "--from", &url, "--patience", "1s", "-o", "json"]);
     assert_eq!((applied.code, applied.json().as_array().map(Vec::len)), (4, Some(1)), "{applied:?}");
 }

@@ -144,7 +144,7 @@ fn colours_are_used_when_asked_for_and_not_in_a_pipe() {
 #[test]
 fn the_demo_leaves_the_data_directory_of_the_environment_alone() {
     let program = Program::new();
-    let run = program.run(&["demo", "--chunks", "2", "--json"]);
+    let run = program.run(&["demo", "--chunks", "2", "-o", "json"]);
     assert_eq!(run.code, 0, "{run:?}");
     assert!(names_in(&program.path("data")).is_empty(), "{run:?}");
 }
@@ -154,7 +154,8 @@ fn the_demo_shows_the_files_and_digests_that_its_steps_have_checked() {
     let program = Program::new();
     let place = program.path("place");
     names_in(&place);
-    let run = program.run(&["demo", "--chunks", "2", "--json", "--data-dir", &place.display().to_string()]);
+    let run =
+        program.run(&["demo", "--chunks", "2", "-o", "json", "--data-dir", &place.display().to_string()]);
     assert_eq!(run.code, 0, "{run:?}");
     let steps = run.json();
     let files = |number: usize| -> Vec<(PathBuf, String)> {
@@ -222,8 +223,17 @@ fn the_help_of_a_command_shows_what_has_an_effect_and_the_rest_is_taken_all_the_
         assert!(!page(&["man", "chunk", "ls"]).contains(&option[2..].replace('-', "\\-")), "{option}");
     }
     assert!(!page(&["log", "read", "--help"]).contains("--data-dir"));
-    let all =
-        ["--limit-rate", "1MiB/s", "--allow-private", "--connections", "7", "--keep-free", "1GiB", "--json"];
+    let all = [
+        "--limit-rate",
+        "1MiB/s",
+        "--allow-private",
+        "--connections",
+        "7",
+        "--keep-free",
+        "1GiB",
+        "-o",
+        "json",
+    ];
     let before = program.run(&[&all[..], &["chunk", "ls"]].concat());
     let behind = program.run(&[&["chunk", "ls"], &all[..]].concat());
     assert_eq!((before.code, before.json().as_array().map(Vec::len)), (0, Some(3)), "{before:?}");

@@ -197,7 +197,7 @@ fn a_removed_stream_leaves_only_a_tombstone_and_its_name_can_be_reused() {
     server.seal("orders", r#"{"n":"text"}"#);
     assert_eq!(server.column("orders", "n"), json!(["text"]));
     download(&server, "orders");
-    assert_eq!(server.run("--data-dir worker chunk ls --json").json().as_array().unwrap().len(), 1);
+    assert_eq!(server.run("--data-dir worker chunk ls -o json").json().as_array().unwrap().len(), 1);
 }
 
 #[test]
