@@ -32,7 +32,8 @@ pub fn run(arguments: &SqlArguments, settings: &Settings) -> CommandResult<Exit>
     let catalog = engines
         .and_then(|engines| catalog_url(&engines, &client.server))
         .ok_or_else(|| client.unexpected_response("the response names no catalog"))?;
-    ensure_extensions()?;
+    // DuckDB 2 has renamed the option, and prints a warning about the former name among the results.
+    let url_option = if check_duckdb()?.starts_with("v1.") { "ENDPOINT" } else { "URI" };
 
     let has_key = std::env::var_os(KEY_VARIABLE).is_some_and(|key| !key.is_empty());
     if needs_key && !has_key {
@@ -51,7 +52,7 @@ pub fn run(arguments: &SqlArguments, settings: &Settings) -> CommandResult<Exit>
         _ => String::new(),
     };
     let setup = format!(
-        "LOAD httpfs; LOAD avro; LOAD iceberg; {trust}ATTACH 'loghold' AS lh (TYPE iceberg, ENDPOINT {}, {access}); USE lh.\"{}\";",
+        "LOAD httpfs; LOAD avro; LOAD iceberg; {trust}ATTACH 'loghold' AS lh (TYPE iceberg, {url_option} {}, {access}); USE lh.\"{}\";",
         sql_literal(&catalog),
         namespace.replace('"', "\"\"")
     );
@@ -85,17 +86,22 @@ fn oauth_options(catalog: &str) -> String {
     format!("CLIENT_ID {}, CLIENT_SECRET {}, OAUTH2_SERVER_URI {tokens}", part(1), part(2))
 }
 
-/// Fails if an extension is missing. `duckdb` would otherwise try to download it, and could report a confusing
-/// network error.
-fn ensure_extensions() -> CommandResult<()> {
-    let query = "SELECT 'lacks ' || extension_name AS answer FROM duckdb_extensions() WHERE NOT installed AND NOT loaded";
+/// Returns the version of `duckdb`. Fails if an extension is missing: `duckdb` would otherwise try to download it, and
+/// could report a confusing network error.
+fn check_duckdb() -> CommandResult<String> {
+    let query = "SELECT 'lacks ' || extension_name AS answer FROM duckdb_extensions() WHERE NOT installed AND NOT loaded \
+                 UNION ALL SELECT 'version ' || version()";
     let output = Command::new(DUCKDB).args(["-list", "-c", query]).stdin(Stdio::null()).output();
     let stdout = output.map_err(|error| spawn_error(&error))?.stdout;
     let stdout = String::from_utf8_lossy(&stdout);
     let is_missing = |name: &&str| stdout.lines().any(|line| line.strip_prefix("lacks ") == Some(name));
     let missing: Vec<&str> = EXTENSIONS.into_iter().filter(is_missing).collect();
     if missing.is_empty() {
-        return Ok(());
+        return Ok(stdout
+            .lines()
+            .find_map(|line| line.strip_prefix("version "))
+            .unwrap_or_default()
+            .to_owned());
     }
     let message = format!("DuckDB lacks extensions that it needs to read the tables: {}", missing.join(", "));
     Err(CommandError::new(Exit::Error, message).hint(format!(
