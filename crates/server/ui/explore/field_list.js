@@ -109,7 +109,9 @@ function itemOf(path, { field, column }) {
   const isKey = field !== column;
   const name = oneLine(isKey ? field.name : sqlName(field));
   const text = isKey ? oneLine(labelOf(field.path.slice(column.path.length))) : name;
-  const summary = element("summary", { tabindex: -1, title: name, "aria-label": name }, element("bdi", {}, text));
+  // Speech input needs the visible text in the label, and a shortened name has lost its end.
+  const label = name.endsWith("…") ? text : name;
+  const summary = element("summary", { tabindex: -1, title: name, "aria-label": label }, element("bdi", {}, text));
   // Elements with the same `name` close each other, so at most one field is being counted.
   return element("details", { name: "field", class: isKey ? "key" : null, "data-path": path }, summary);
 }
