@@ -73,6 +73,13 @@ pub struct Condition {
     pub needs_take_over: bool,
 }
 
+impl Condition {
+    /// Returns whether the cause is an object of a newer format, which no repair helps.
+    pub fn needs_update(&self) -> bool {
+        versioned::NewerFormat::is_quoted_in(&self.message)
+    }
+}
+
 impl ConditionKind {
     pub(crate) fn with_message(self, message: String) -> Condition {
         Condition { kind: self, message, stream: None, consumer: None, needs_take_over: false }

@@ -6,6 +6,8 @@
 #[cfg(feature = "json")]
 mod json;
 
+const REQUIRES_NEWER: &str = "requires a newer Loghold";
+
 /// A kind of stored object. Its versions count from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Format {
@@ -31,12 +33,19 @@ pub enum DecodeError {
 /// The version of an object that a newer program has written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "it has version {version} of the {name} format, which requires a newer Loghold: this one reads up to version {newest}"
+    "it has version {version} of the {name} format, which {REQUIRES_NEWER}: this one reads up to version {newest}"
 )]
 pub struct NewerFormat {
     name: &'static str,
     version: u32,
     newest: u32,
+}
+
+impl NewerFormat {
+    /// Returns whether a message quotes such an error. Background tasks keep their failures as text.
+    pub fn is_quoted_in(message: &str) -> bool {
+        message.contains(REQUIRES_NEWER)
+    }
 }
 
 impl Format {

@@ -7,6 +7,9 @@ use streams::{Condition, ConditionKind};
 
 use crate::health::condition::HealthCondition;
 
+const UPDATE_ADVICE: &str =
+    "Update loghold on this machine. Leave the files as they are: the newer version reads them.";
+
 const TAKE_OVER_ADVICE: &str = "If the log was moved, move it back. If it cannot be opened and `loghold log \
     repair` does not help, move it elsewhere. If it was lost, restored from a backup or forcibly truncated, \
     start the server once with `--take-over`, which keeps the records of both the log and the table.";
@@ -15,10 +18,17 @@ const UNREADABLE_ADVICE: &str = r#"A corrupt or missing `stream.json` is restore
 
 impl From<Condition> for HealthCondition {
     fn from(condition: Condition) -> HealthCondition {
+        let needs_update = condition.needs_update();
         let Condition { kind, message, stream, consumer, needs_take_over } = condition;
         let (code, general) = general_advice(kind);
         let specific = stream.as_deref().and_then(|name| advice_for_stream(kind, name, consumer.as_deref()));
-        let advice = if needs_take_over { TAKE_OVER_ADVICE } else { specific.as_deref().unwrap_or(general) };
+        let advice = if needs_update {
+            UPDATE_ADVICE
+        } else if needs_take_over {
+            TAKE_OVER_ADVICE
+        } else {
+            specific.as_deref().unwrap_or(general)
+        };
         HealthCondition { stream, ..HealthCondition::new(code, message, advice) }
     }
 }

@@ -292,6 +292,7 @@ impl From<rtrans::Error> for CommandError {
             Log::NotALog { .. } => {
                 (Exit::NotFound, Some("create one with `loghold log init`, or `append --create`"))
             }
+            Log::NewerFormat { .. } => (Exit::Error, Some("update loghold")),
             Log::Corrupt(_) => (Exit::Corrupt, Some("run `loghold log check`")),
             Log::Poisoned(error) if error.kind() == io::ErrorKind::NotFound => (
                 Exit::Error,

@@ -38,7 +38,9 @@ impl From<Error> for CommandError {
             Error::Damaged { .. } => {
                 (Exit::Corrupt, Some("`loghold store check URL` lists all problems in a store"))
             }
-            Error::NewerFormat { .. } => (Exit::Error, Some("update loghold")),
+            Error::NewerFormat { .. } | Error::Log(rtrans::Error::NewerFormat { .. }) => {
+                (Exit::Error, Some("update loghold"))
+            }
             Error::Log(rtrans::Error::Corrupt(_)) => (Exit::Corrupt, None),
             Error::Log(rtrans::Error::Locked { .. }) => (
                 Exit::Locked,

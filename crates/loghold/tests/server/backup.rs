@@ -210,6 +210,9 @@ fn a_manifest_of_a_newer_version_is_not_given_up_and_does_not_prevent_the_backup
 
     server.restart("");
     assert_eq!(server.column("b", "n"), json!([7]));
+    wait_until("a condition advises an update", || {
+        server.conditions().to_string().contains("Update loghold")
+    });
     let refused = server.program("stream accept-loss a --yes").output().unwrap();
     assert!(!refused.status.success(), "{refused:?}");
     assert_contains(String::from_utf8_lossy(&refused.stderr), "requires a newer Loghold");

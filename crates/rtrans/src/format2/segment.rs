@@ -531,7 +531,8 @@ pub(crate) fn probe_header(disk: &Disk, path: &Path) -> Result<HeaderState, Erro
     if disk.open_file(path)?.read_up_to_at(&mut bytes, 0)? < SEGMENT_HEADER_BYTES {
         return Ok(HeaderState::Blank);
     }
-    if let Some(version) = SegmentHeader::version_of(&bytes) {
+    if let Some((format, version)) = SegmentHeader::versions_of(&bytes) {
+        ensure_not_newer(Format::new("log", 2), format, disk, path)?;
         ensure_not_newer(Format::new("data file", 1), version, disk, path)?;
     }
     Ok(match SegmentHeader::decode(&bytes) {

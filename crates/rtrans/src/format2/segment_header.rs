@@ -44,10 +44,10 @@ impl SegmentHeader {
         with_crc(MAGIC, |bytes| self.put_into(bytes))
     }
 
-    /// Returns the version of an intact header, whatever its other fields are.
-    pub(crate) fn version_of(bytes: &[u8; SEGMENT_HEADER_BYTES]) -> Option<u16> {
-        let version = bytes.strip_prefix(b"LOGHOLD2")?.first_chunk()?;
-        has_crc(bytes).then_some(u16::from_le_bytes(*version))
+    /// Returns the format of the log and the version of an intact header, whatever its other fields are.
+    pub(crate) fn versions_of(bytes: &[u8; SEGMENT_HEADER_BYTES]) -> Option<(u16, u16)> {
+        let [digit @ b'2'..=b'9', low, high, ..] = *bytes.strip_prefix(b"LOGHOLD")? else { return None };
+        has_crc(bytes).then_some((u16::from(digit - b'0'), u16::from_le_bytes([low, high])))
     }
 
     /// Decodes the header of a data file. Returns `None` for zeros, for another version, and for corrupt bytes.

@@ -112,7 +112,7 @@ pub(super) fn load(
 }
 
 /// Returns the newest readable checkpoint or handover. The newer ones are added to `unreadable`.
-pub(super) fn read_base(
+pub(crate) fn read_base(
     store: &JournalStore,
     listing: &Listing,
     unreadable: &mut Vec<Damage>,

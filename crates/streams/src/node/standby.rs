@@ -9,6 +9,7 @@ use host::Clock;
 use crate::error::Error;
 use crate::journal::image::JournalPosition;
 use crate::journal::last_entry::find_last_entry;
+use crate::journal::load::read_base;
 use crate::journal::local_position::LocalPosition;
 use crate::journal::object::ObjectName;
 use crate::journal::standbys::PROMISE_DURATION;
@@ -366,6 +367,9 @@ impl Standby {
     /// Writes the next claim, which fences the owner and elects one of the competing standbys. The winner then starts
     /// normally, and writes another claim.
     fn claim(&mut self) -> Result<OwnerStatus, Error> {
+        // If the journal has a newer format, a claim would only lock out the servers that can read it.
+        read_base(&self.store, &self.store.list()?, &mut Vec::new())?;
+
         let config = &self.config;
         // Discard the claim id that an earlier attempt to claim the namespace has saved in `loghold.json`. A stored
         // claim may have that id by now, and ids must be unique.

@@ -271,3 +271,21 @@ fn a_restore_by_plain_renames_keeps_the_only_copy_of_a_record_wherever_it_crashe
     }
     assert!(has_crashed_between_renames);
 }
+
+#[test]
+fn a_standby_does_not_claim_a_journal_of_a_newer_format() {
+    let world = World::new();
+    let owner = world.start(&SimDisk::new(1)).unwrap();
+    owner.append("first").unwrap();
+    let mut standby = world.standby();
+    let claim = owner.journal().shared.ownership.number_and_id().unwrap().0;
+    let handover = ObjectName::Handover(claim).path(&config(&owner.client).namespace);
+    owner.client.put(&handover, Bytes::from_static(b"LOGHJRN2 and another footer")).unwrap();
+    let claims = || owner.client.list(&format!("_claims/{}", config(&owner.client).namespace), "").unwrap();
+    let before = claims();
+    assert!(!before.is_empty());
+
+    let polled = standby.poll_for_handover();
+    assert!(matches!(polled, Err(Error::Tables(sealer::Error::NewerFormat { .. }))), "{polled:?}");
+    assert_eq!(claims(), before);
+}
