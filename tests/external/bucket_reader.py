@@ -53,4 +53,6 @@ def by_clickhouse(catalog: str) -> Any:
 
 
 if __name__ == "__main__":
-    print(json.dumps({engine: sorted(globals()[f"by_{engine}"](sys.argv[1]), key=lambda row: row["_record"]) for engine in sys.argv[2:]}))
+    print(json.dumps({engine: sorted(globals()[f"by_{engine}"](sys.argv[1]), key=lambda row: row["_record"]) for engine in sys.argv[2:]}), flush=True)
+    # chdb 4.6 delays the interpreter's exit by a minute if a catalog is attached.
+    os._exit(0)

@@ -7,6 +7,7 @@ number of rows, the least and greatest `transid`, and the sum of the column. The
 """
 
 import json
+import os
 import pathlib
 import sys
 from collections.abc import Callable, Sequence
@@ -123,3 +124,5 @@ if __name__ == "__main__":
     read = ENGINES[ENGINE]()
     for line in sys.stdin:
         print(json.dumps([int(value) for value in read(*json.loads(line))]), flush=True)
+    # chdb 4.6 delays the interpreter's exit by a minute if a catalog is attached.
+    os._exit(0)

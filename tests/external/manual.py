@@ -26,7 +26,11 @@ await_daemon() {
 }
 """
 
-CLICKHOUSE = "import sys, chdb.session; own = chdb.session.Session(); [print(own.query(one), end='') for one in sys.stdin.read().split(';') if one.strip()]"
+# chdb 4.6 delays the interpreter's exit by a minute if a catalog is attached.
+CLICKHOUSE = (
+    "import os, sys, chdb.session; own = chdb.session.Session(); "
+    "[print(own.query(one), end='', flush=True) for one in sys.stdin.read().split(';') if one.strip()]; os._exit(0)"
+)
 
 
 class Example(typing.NamedTuple):

@@ -27,6 +27,8 @@ session.query(f"CREATE DATABASE lh ENGINE = DataLakeCatalog('http://{ADDRESS}/v1
 def sql(query):
     return json.loads(str(session.query(query, "JSONCompact")))["data"]
 """
+# chdb 4.6 delays the interpreter's exit by a minute if a catalog is attached.
+EXIT = "\nimport os; os._exit(0)"
 COMMON = """
 import datetime, json, time, urllib.request
 def append(*records):
@@ -57,6 +59,6 @@ def run(stream: Streaming, engine: str, program: str) -> None:
     """Runs a program with an engine in a process of its own. It asserts what it needs to."""
     head = f"ADDRESS, HTTP = {stream.serving.address!r}, {stream.operator.address!r}"
     variables = environment(TZ="UTC", AWS_EC2_METADATA_DISABLED="true", PYTHONPATH=str(CHDB if engine is CLICKHOUSE else HTTPFS))
-    words = [sys.executable, "-c", head + COMMON + engine + program]
+    words = [sys.executable, "-c", head + COMMON + engine + program + EXIT]
     done = subprocess.run(words, capture_output=True, text=True, env=variables, cwd=stream.place, timeout=180, check=False)
     assert done.returncode == 0, done.stderr[-3000:]

@@ -26,7 +26,6 @@ EXPONENT_LITERAL = re.compile(r"\(?(-?[\d.]+e\d+)\)?")
 # The last two parts of these templates are their operands.
 ARITHMETIC = {"(<double> + <number>)", "(<number> - <double>)", "(<double> * <number>)"}
 MERGING = re.compile(r"(coalesce|nullif|greatest|least|if)\(|CASE .* ELSE ")
-FIRST_COLUMN_KEY = re.compile(r"SELECT <(?P<kind>group|T)(#1)?>(?P<middle>.*) GROUP BY (1|k|<group#1>) (?P<end>.*)")
 # A call that interpolates, with its fraction and what follows it.
 PERCENTILE = re.compile(r"(?:median|quantile_cont)\(<number#1>(?:, ([\d.]+))?\)( FILTER \(WHERE <bool#2>\)| OVER \(<frame#2>\))?")
 
@@ -77,15 +76,6 @@ def with_left_types(phrase: Phrase) -> Phrase:
         return phrase
     template = f"SELECT DISTINCT a FROM (SELECT <number> AS a FROM t) {join} JOIN (SELECT <number> AS b FROM u) ON a IS NOT DISTINCT FROM b"
     return dataclasses.replace(phrase, template=template, parts=(left, right))
-
-
-def with_plain_interval_keys(phrase: Phrase) -> Phrase:
-    """Selects one of a group's values in the place of its key, if that is an interval with a subquery."""
-    found = FIRST_COLUMN_KEY.fullmatch(phrase.template)
-    if not found or not any(part.kind == "interval" and part.template.startswith("(SELECT") for part in phrase.parts[0].walk()):
-        return phrase
-    key = f"<{found['kind']}#1>"
-    return dataclasses.replace(phrase, template=f"SELECT any_value({key}){found['middle']} GROUP BY {key} {found['end']}")
 
 
 def interpolated(call: str, fraction: float, rest: str) -> str:
@@ -152,11 +142,6 @@ DIFFERENCES = [
     ),
     Difference("shifts", "SELECT 8::BIGINT >> 65"),
     Difference(
-        "`%` by -1",
-        "SELECT (-9223372036854775807 - 1)::BIGINT % (-1)::BIGINT",
-        {"(<int> % nullif(<int>, 0))": "($1 % nullif(if($2 = -1, - $2, $2), 0))"},
-    ),
-    Difference(
         "double to integer",
         "SELECT 2.5::DOUBLE::BIGINT",
         {f"{cast}(<double> AS <integer_type>)": f"{cast}(round($1) AS $2)" for cast in ("CAST", "TRY_CAST")},
@@ -196,6 +181,11 @@ DIFFERENCES = [
             "(<ints> || <ints>)": "CASE WHEN $1 IS NOT NULL OR $2 IS NOT NULL THEN list_concat($1, $2) END",
             "list_concat(<ints>, <ints>)": "CASE WHEN $1 IS NOT NULL OR $2 IS NOT NULL THEN list_concat($1, $2) END",
         },
+    ),
+    Difference(
+        "`list_contains` of NULL",
+        "SELECT list_contains([]::BIGINT[], NULL::BIGINT)",
+        dict.fromkeys(["list_contains(<ints>, <int>)", "list_contains(<texts>, <text>)"], "CASE WHEN $2 IS NOT NULL THEN list_contains($1, $2) END"),
     ),
     Difference(
         "NULL in a list or struct",
@@ -242,7 +232,6 @@ DIFFERENCES = [
             ),
         },
     ),
-    Difference("an interval as a group key", "SELECT (SELECT INTERVAL 40 DAY), count(*) FROM t GROUP BY 1", adapt=with_plain_interval_keys),
     Difference("percentiles", "SELECT median(n::DECIMAL(38, 2)) FROM (VALUES (-1.5), (-0.01)) t(n)", adapt=with_own_percentiles),
     Difference("`avg` of timestamp differences", "SELECT avg(to_timestamp(n) - to_timestamp(0)) FROM (VALUES (0), (1), (1)) t(n)"),
     Difference("JSON", "SELECT 'no JSON' -> 'a'"),

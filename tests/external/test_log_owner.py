@@ -15,6 +15,7 @@ from hold import number_of
 from log_program import LogProgram, ids_in
 
 ROUNDS = number_of("LOGHOLD_LOCK_ROUNDS", 20)
+PIDFD_OPEN = 434
 PIDFD_GETFD = 438
 
 
@@ -45,7 +46,7 @@ def descriptors(pid):
 def inherited(pid, number):
     """Returns a descriptor of another process as a fork would inherit it: the same open file."""
     library = ctypes.CDLL(None, use_errno=True)
-    process = os.pidfd_open(pid)
+    process = library.syscall(PIDFD_OPEN, pid, 0)
     try:
         descriptor = library.syscall(PIDFD_GETFD, process, number, 0)
         if descriptor < 0:

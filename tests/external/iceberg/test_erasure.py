@@ -5,6 +5,7 @@ import contextlib
 import json
 import pathlib
 import random
+import re
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -47,7 +48,9 @@ def test_generated_conditions_select_the_rows_of_duckdb_or_are_rejected(streams:
         own = selected(condition if number % 2 else f"CASE WHEN {condition} THEN true END")
         if own is not None:
             with contextlib.suppress(Refused):
-                expected = streams.ask("DuckDB", "arrow", "", f"WITH t AS (FROM copied) SELECT _record FROM t WHERE {condition}")
+                # In DuckDB 2, `~` matches a substring.
+                anchored = re.sub(r"~ '([^']*)'", r"~ '^(?:\1)$'", condition)
+                expected = streams.ask("DuckDB", "arrow", "", f"WITH t AS (FROM copied) SELECT _record FROM t WHERE {anchored}")
                 assert own == set(expected["_record"].to_pylist()), condition
                 compared += 1
     assert compared > 0.7 * count

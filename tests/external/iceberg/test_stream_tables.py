@@ -194,6 +194,8 @@ def test_tables_follow_the_rule_as_its_examples_state_it(streams: Streams) -> No
             if turn < len(case.records):
                 streams.send(name, [case.records[turn].encode()])
         streams.await_seals()
+    # The manual's way around a known issue of DuckDB 2.0.0.
+    streams.ask("DuckDB", "arrow", "", "SET disabled_optimizers = 'unused_columns'; SELECT 1")
     found = {case.name: list(map(list, streams.ask("DuckDB", "sql", name, case.sql))) for name, case in cases.items()}
     assert found == {case.name: case.expect for case in cases.values()}
     streams.check("sealed")

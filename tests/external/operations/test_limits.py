@@ -87,7 +87,7 @@ def test_a_table_of_rule_1_moves_to_rule_2_and_keeps_its_rows(idle: Daemon) -> N
 
 def test_a_stored_table_of_rule_2_opens_and_goes_on(idle: Daemon) -> None:
     shutil.copytree(FIXTURES / "shapes-2", idle.place / "data")
-    assert (5, 4) in shapes(idle)
+    assert (2, 4) in shapes(idle)
     idle.serve()
     assert send(idle, "orders", 5)["first"] == 5
     assert column(idle, "default.orders", "n") == ["1", "3", "7", "5"]

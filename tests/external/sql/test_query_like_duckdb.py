@@ -160,6 +160,8 @@ def test_everyday_sql_gives_the_rows_of_duckdb_after_widenings_pins_and_erasures
     streams.restart(NEVER)
     streams.send("orders", [order(dice, number, 3) for number in range(count + 1, count + 30)])
     assert streams.unsealed() > 0
+    # The manual's way around a known issue of DuckDB 2.0.0.
+    streams.ask("DuckDB", "arrow", "", "SET disabled_optimizers = 'unused_columns'; SELECT 1")
     found = differences(streams, dice, count)
     assert not found, "\n".join(found)
     in_order = [row["_record"] for row in rows("SELECT _record FROM orders WHERE paid")]
