@@ -29,7 +29,7 @@ pytest.register_assert_rewrite("postgres_events")
 socketserver.TCPServer.request_queue_size = 1024
 
 # The slowest files come first, so that no worker starts one of them at the end.
-LONGEST_FIRST = ["test_packages", "test_guide", "test_erasure", "test_journal", "test_generated_sql", "test_engine_versions", "test_page_of_streams", "test_stream_tables", "test_containers", "test_file_systems"]
+LONGEST_FIRST = ["test_packages", "test_page_fields", "test_page_logs", "test_guide", "test_generated_sql", "test_journal", "test_page_of_streams", "test_engine_versions", "test_page_dashboard", "test_page_search", "test_erasure", "test_stream_tables", "test_stream_recovery", "test_store_copies", "test_page_query", "test_containers", "test_file_systems"]
 
 
 def pytest_collection_modifyitems(items):

@@ -58,7 +58,7 @@ pub(crate) fn run(options: &TestOptions, root: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// Installs what the suite needs. That mostly waits for the network, so `.ci/run` does it during the build.
+/// Installs what the suite needs, for running single external tests.
 pub(crate) fn install(root: &Path) -> Result<(), String> {
     let toolbox = Toolbox::new(root, &tools::target_directory(&tools::metadata(root)?)?);
     Steps::start().make("installation", || {

@@ -18,6 +18,7 @@ from streams_page import MARKUP, PAGE, column, isolated_browser, open_tab, opene
 
 CLIPBOARD = ["clipboard-read", "clipboard-write"]
 
+IN_PROVE = pytest.mark.prove(part="large cases")
 HOSTILE = [MARKUP, 'say "hi"', "it's", "http.route", "two words", "שלום עולם", "$ref", "long" * 200]
 
 BLOCK_STORAGE = """for (const area of ["localStorage", "sessionStorage"]) {
@@ -243,9 +244,9 @@ def test_the_page_works_without_usable_storage(idle: Daemon, browser: Browser, s
 @pytest.mark.parametrize(
     ("path", "lines", "label"),
     [
-        ("_text", ["n=1 a=z", "n=2 a=y"], "decode_lossy(_raw)"),
+        pytest.param("_text", ["n=1 a=z", "n=2 a=y"], "decode_lossy(_raw)", marks=IN_PROVE),
         ("_text", ["n=1 a=z", "unparsed"], "coalesce(_text, decode_lossy(_raw))"),
-        ("_text", ["msg=first", "n=2"], "coalesce(msg, decode_lossy(_raw))"),
+        pytest.param("_text", ["msg=first", "n=2"], "coalesce(msg, decode_lossy(_raw))", marks=IN_PROVE),
         ("line", ['{"line":"n=1"}', '{"line":"n=2"}'], "_exact->>'line'"),
     ],
 )
@@ -353,7 +354,9 @@ def test_the_page_and_its_links_stay_below_the_path_of_a_proxy(idle: Daemon, bro
     assert outside == [] and all(address.startswith(base) for address in addresses)
 
 
-@pytest.mark.parametrize(("scheme", "width"), [("light", 1440), ("dark", 1440), ("light", 360), ("dark", 360)])
+@pytest.mark.parametrize(
+    ("scheme", "width"), [("light", 1440), ("dark", 360), pytest.param("dark", 1440, marks=IN_PROVE), pytest.param("light", 360, marks=IN_PROVE)]
+)
 def test_the_controls_are_accessible_and_the_list_is_folded_on_a_phone(idle: Daemon, browser: Browser, scheme: str, width: int) -> None:
     def check(name: str) -> None:
         if folder := os.environ.get("LOGHOLD_PICTURES"):

@@ -11,7 +11,7 @@ import pytest
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Browser, Page, expect
 
-from hold import until
+from hold import repetitions, until
 from shop_telemetry import FAILURES, send_telemetry
 from stream_daemon import Daemon, idle_daemon  # noqa: F401 - a fixture
 from stream_steps import sealed
@@ -57,7 +57,7 @@ def excerpts(dice: random.Random, lines: list[str], count: int) -> list[str]:
 def test_a_search_finds_the_same_lines_before_and_after_each_format(idle: Daemon, browser: Browser, dice: random.Random) -> None:
     idle.serve("--seal-after", dice.choice(["1ms", "1h"]))
     page = opened(browser)
-    for number, (form, make) in enumerate(FORMATS.items()):
+    for number, (form, make) in enumerate(dice.sample(list(FORMATS.items()), repetitions(2, len(FORMATS)))):
         clocks = [f"{dice.randrange(24):02}:{dice.randrange(60):02}:{dice.randrange(60):02}" for _ in range(40)]
         lines = [make(clock, dice.randrange(1, 9999), " ".join(dice.choices(WORDS, k=3))) for clock in clocks]
         lines += ["\tat shop.Pool.take(Pool.java:12)"] * dice.randrange(2)
@@ -110,7 +110,7 @@ def photograph(page: Page, name: str) -> None:
         page.screenshot(path=f"{folder}/{name}.png")
 
 
-@pytest.mark.parametrize("width", [1440, 390])
+@pytest.mark.parametrize("width", [1440, pytest.param(390, marks=pytest.mark.prove(part="large cases"))])
 def test_a_java_error_leads_to_its_cause_and_to_the_request_in_other_streams(idle: Daemon, browser: Browser, width: int) -> None:
     idle.serve()
     local = "%F %T,000"
@@ -231,6 +231,7 @@ def test_a_time_range_skips_files_although_rows_may_lack_a_time(idle: Daemon, br
     until(lambda: re.search("files_opened=1,.*pushdown_rows_pruned=1,", idle.run("query", "-o", "raw", explain).stdout), "one file is read")
 
 
+@pytest.mark.prove(part="large cases")
 def test_a_crashed_pod_is_found_by_its_level(idle: Daemon, browser: Browser) -> None:
     idle.serve()
     lines = [f"{ago(600 - n)} stdout F " + json.dumps({"level": "info", "msg": f"served {n}"}) for n in range(30)]
@@ -248,6 +249,7 @@ def test_a_crashed_pod_is_found_by_its_level(idle: Daemon, browser: Browser) -> 
         expect(page.locator("#rows td.message")).to_contain_text("out of memory")
 
 
+@pytest.mark.prove(part="large cases")
 def test_telemetry_is_searched_by_level_duration_and_attribute_and_with_the_keyboard(idle: Daemon, browser: Browser) -> None:
     rule = "SELECT service_name, count(*) AS value, last(body) AS summary FROM otel_logs WHERE severity_text = 'ERROR' GROUP BY ALL"
     settings = idle.file("loghold.toml", f'[alerts.errors]\nevery = "1s"\nsql = "{rule}"\nwebhook = "http://127.0.0.1:1/"\n'.encode())

@@ -3,6 +3,7 @@
 import json
 import re
 
+import pytest
 from playwright.sync_api import Browser, Page, expect
 
 from shop_telemetry import FAILURES, ROOT_CAUSE, SLOWEST_SPAN, send_telemetry
@@ -26,6 +27,7 @@ def expect_ids(page: Page, ids: list[int]) -> None:
     expect(column(page, "id")).to_have_text([str(one) for one in ids])
 
 
+@pytest.mark.prove(part="large cases")
 def test_a_spike_leads_to_the_cause_in_a_stack_trace_and_to_the_slowest_span(idle: Daemon, browser: Browser) -> None:
     idle.serve()
     send_telemetry(idle)

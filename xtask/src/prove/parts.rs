@@ -65,7 +65,7 @@ pub(super) const SHORT: &[Part] = &[
     Part { name: "repetitions of faults", minutes: 10, needs: &[], tests: Tests::Repeating, variables: &[] },
     Part { name: "timers", minutes: 8, needs: &[], tests: Tests::Marked, variables: &[] },
     Part { name: "wall times", minutes: 2, needs: &[], tests: Tests::MarkedAlone, variables: &[] },
-    Part { name: "large cases", minutes: 3, needs: &[], tests: Tests::Marked, variables: &[] },
+    Part { name: "large cases", minutes: 7, needs: &[], tests: Tests::Marked, variables: &[] },
     Part { name: "generated SQL", minutes: 8, needs: &[], tests: Tests::Marked, variables: &[] },
     Part { name: "needless failovers", minutes: 21, needs: &[], tests: Tests::Marked, variables: &[] },
     Part { name: "lost machines", minutes: 10, needs: &[], tests: Tests::Marked, variables: &[] },

@@ -80,11 +80,6 @@ pub(super) const ALLOWED_IN_STORAGE: &[Allowed] = &[
         reason: "the thread that makes the next chunk while one is published; it only reads the log",
     },
     Allowed {
-        file: "crates/sealer/src/seal/async_sealer.rs",
-        kinds: &[Spawns],
-        reason: "the sealer's steps block, and have a thread of the runtime's",
-    },
-    Allowed {
         file: "crates/sealer/src/seal/encoding.rs",
         kinds: &[Spawns],
         reason: "the thread that encodes while tables are filled, ended with the chunk",

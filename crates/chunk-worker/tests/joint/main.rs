@@ -18,7 +18,7 @@ mod world;
 
 use std::collections::BTreeMap;
 
-use host::sim::Random;
+use host::sim::{Random, repetitions};
 
 use crate::actors::{compactor, live_tables, reading, sealer};
 use crate::followers::follower;
@@ -79,18 +79,34 @@ fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().unwrap())
 }
 
-#[test]
-#[ignore = "long sweep"]
-fn every_acknowledged_record_is_in_the_table_once_or_an_error_names_the_reason() {
+/// Runs seeds, and asserts that each `expected` event has happened. The suite stops when it has seen each once. `prove`
+/// runs all `seeds`, and needs each event `times_min` times.
+fn sweep(run: fn(u64) -> BTreeMap<&'static str, u64>, seeds: u64, expected: &[&str], times_min: u64) {
     if let Some(seed) = number("LOGHOLD_SEED") {
         println!("{:?}", run(seed));
         return;
     }
+    let wanted = number("LOGHOLD_SEEDS");
+    let may_stop_early = repetitions(wanted.is_none(), false);
+    let times_min = repetitions(1, times_min);
     let mut all: BTreeMap<&str, u64> = BTreeMap::new();
-    for (what, count) in (0..number("LOGHOLD_SEEDS").unwrap_or(SEEDS)).flat_map(run) {
-        *all.entry(what).or_default() += count;
+    let mut rare = expected.to_vec();
+    for seed in 0..wanted.unwrap_or(seeds) {
+        for (what, count) in run(seed) {
+            *all.entry(what).or_default() += count;
+        }
+        println!("after seed {seed}: {all:?}");
+        rare.retain(|what| all.get(what).is_none_or(|count| *count < times_min));
+        if may_stop_early && rare.is_empty() {
+            break;
+        }
     }
-    println!("{all:?}");
+    assert!(rare.is_empty(), "the runs had too few of {rare:?}: {all:?}");
+}
+
+#[test]
+#[ignore = "long sweep"]
+fn every_acknowledged_record_is_in_the_table_once_or_an_error_names_the_reason() {
     let expected = [
         "chunks",
         "compactions",
@@ -109,9 +125,7 @@ fn every_acknowledged_record_is_in_the_table_once_or_an_error_names_the_reason()
         "kills",
         "power cuts",
     ];
-    for what in expected {
-        assert!(all.get(what).is_some_and(|count| *count >= 5), "the runs had too few {what}: {all:?}");
-    }
+    sweep(run, SEEDS, &expected, 5);
 }
 
 #[test]

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use host::sim::Random;
 
-use crate::number;
+use crate::sweep;
 use crate::turns::{Fate, Gate, Turns};
 use crate::upkeep::actors::{Site, compactor, eraser, follower, keeper, query, sealer};
 
@@ -102,15 +102,6 @@ fn take_turns(turns: &mut Turns, actor: usize, site: &Site, dice: &mut Random, s
 #[test]
 #[ignore = "long sweep"]
 fn upkeep_loses_no_row_brings_none_back_and_leaves_no_dead_file() {
-    if let Some(seed) = number("LOGHOLD_SEED") {
-        println!("{:?}", run(seed));
-        return;
-    }
-    let mut all: BTreeMap<&str, u64> = BTreeMap::new();
-    for (what, count) in (0..number("LOGHOLD_SEEDS").unwrap_or(SEEDS)).flat_map(run) {
-        *all.entry(what).or_default() += count;
-    }
-    println!("{all:?}");
     let expected = [
         "chunks",
         "merges",
@@ -123,7 +114,5 @@ fn upkeep_loses_no_row_brings_none_back_and_leaves_no_dead_file() {
         "long queries that failed",
         "equal holds",
     ];
-    for what in expected {
-        assert!(all.get(what).is_some_and(|count| *count >= 3), "the runs had too few {what}: {all:?}");
-    }
+    sweep(run, SEEDS, &expected, 3);
 }

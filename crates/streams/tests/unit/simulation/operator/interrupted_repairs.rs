@@ -1,6 +1,7 @@
 //! A table has lost a manifest between two others, and a request of `accept-loss` fails.
 
 use host::locked;
+use host::sim::repetitions;
 use sealer::{Loss, compact};
 
 use super::Operator;
@@ -46,7 +47,7 @@ impl Operator {
 #[test]
 #[ignore = "long sweep"]
 fn a_repeated_repair_seals_the_records_of_a_lost_manifest_whichever_request_has_failed() {
-    for requests in 0.. {
+    for requests in (0..).step_by(repetitions(4, 1)) {
         let mut operator = Operator::with_lost_manifest();
         if !operator.interrupt_repair(requests) {
             break;
