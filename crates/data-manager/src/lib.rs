@@ -2,8 +2,8 @@
 //! and deletes them.
 //!
 //! A *chunk* is a set of files that covers a range of *blocks*, the numbers that order a dataset's records. The entry
-//! point is the data manager, [`DataManagerImpl`](data_manager::DataManagerImpl), which is also exported as [`Hold`].
-//! Downloads and deletions run in the background. Lookups and listings read memory, and take no lock.
+//! point is the data manager, [`DataManagerImpl`], which is also exported as [`Hold`]. Downloads and deletions run in
+//! the background. Lookups and listings read memory, and take no lock.
 //!
 //! # A worker that follows an assignment
 //!
