@@ -71,7 +71,7 @@ SELECT coupon FROM orders a JOIN (SELECT id FROM orders WHERE paid) b USING (id)
 SELECT id FROM (SELECT id FROM orders ORDER BY id DESC) LIMIT 3
 WITH sorted AS (SELECT id, paid FROM orders ORDER BY createdAt, id) SELECT list(id), first(id) FROM sorted WHERE paid
 SELECT paid, sum(id) AS id FROM orders GROUP BY paid HAVING id > 200
-SELECT 2 * id ^ 2, substr(customer.city, -3), substr(coupon, -1, 1), coupon ~ '1', coupon SIMILAR TO 'A.*', coupon || '\\' LIKE '%\\' FROM orders
+SELECT 2 * id ^ 2, substr(customer.city, -3), substr(coupon, -1, 1), coupon ~ '^.1$', coupon SIMILAR TO 'A.*', coupon || '\\' LIKE '%\\' FROM orders
 SELECT regexp_replace(coupon, '([A-Z])', 'US$x\\1'), strptime('2026-01-02 03', '%Y-%m-%d %H')::DATE, json_extract_string(_rest, '/total/was/0') FROM orders
 SELECT price + 0.1, price % 0.05, price + 0.1 - price = 0.1, avg(price) OVER () FROM orders
 SELECT zip, price, price * 2, never, later.seen FROM orders

@@ -36,7 +36,9 @@ def send_hostile(daemon: Daemon) -> None:
 
 
 def field(page: Page, name: str) -> Locator:
-    return page.locator("#field-list").get_by_label(name if len(name) <= 500 else name[:500] + "…", exact=True)
+    fields = page.locator("#field-list")
+    # The label of a shortened key lacks its column.
+    return fields.get_by_label(name, exact=True) if len(name) <= 500 else fields.get_by_title(name[:500] + "…", exact=True)
 
 
 def search_box(page: Page) -> Locator:
