@@ -108,12 +108,12 @@ fn column_remarks(stream: &str, column: &ColumnReport, option: &str) -> Vec<Stri
         let first = column.first_misfit.map_or_default(|record| format!(", first in record {record}"));
         let values = counted(column.misfits, "value");
         lines.push(format!("misfits: {name} has type {kind}, with {values} of another type in _rest{first}"));
-        if kind == "time" && matches!(column.mend.as_deref(), Some("long" | "double")) {
+        if kind == "time" && matches!(column.suggested_pin.as_deref(), Some("long" | "double")) {
             lines.push("  a number is read as a timestamp only within the years 2001 to 2099".to_owned());
         }
     }
 
-    if let Some(pin_type) = &column.mend
+    if let Some(pin_type) = &column.suggested_pin
         && (column.misfits > 0 || column.widened_at.is_some())
     {
         // An argument that starts with a dash needs `--` before it, or it would be parsed as an option.

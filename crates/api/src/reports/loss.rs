@@ -39,7 +39,8 @@ struct LostChunk {
     rows: u64,
     /// The number of these rows that are rebuilt from the stream's log.
     #[serde(default)]
-    rows_mended: u64,
+    #[serde(rename = "rows_mended")]
+    rows_repaired: u64,
     /// One of the chunk's missing or corrupt files.
     file: String,
 }
@@ -50,7 +51,7 @@ impl LossReport {
             first_record: chunk.first_transid,
             last_record: chunk.last_transid,
             rows: chunk.files.values().map(|file| file.rows).sum(),
-            rows_mended: 0,
+            rows_repaired: 0,
             file,
         });
         LossReport {
@@ -72,7 +73,7 @@ impl LossReport {
     pub fn from_stream(Losses { store, rows_in_log, damaged, journal_objects, .. }: Losses) -> LossReport {
         let mut report = LossReport { journal_objects, ..LossReport::from_store(store) };
         for (chunk, rows) in report.chunks.iter_mut().zip(rows_in_log) {
-            chunk.rows_mended = rows;
+            chunk.rows_repaired = rows;
         }
         report.damaged_records = damaged.iter().map(|ids| [ids.start().get(), ids.end().get()]).collect();
         report
@@ -114,9 +115,9 @@ impl LossReport {
     }
 
     fn describe_action(&self) -> String {
-        let repaired: u64 = self.chunks.iter().map(|chunk| chunk.rows_mended).sum();
+        let repaired: u64 = self.chunks.iter().map(|chunk| chunk.rows_repaired).sum();
         let lost: Vec<&LostChunk> = self.chunks.iter().filter(|chunk| chunk.has_lost_rows()).collect();
-        let rows = counted(lost.iter().map(|chunk| chunk.rows - chunk.rows_mended).sum::<u64>(), "row");
+        let rows = counted(lost.iter().map(|chunk| chunk.rows - chunk.rows_repaired).sum::<u64>(), "row");
         let damaged = self.damaged_records.iter().map(|[first, last]| last - first + 1).sum::<u64>();
 
         let mut given_up = Vec::new();
@@ -172,7 +173,7 @@ impl LossReport {
             let is_repaired = self.broken_chain.is_none()
                 && self.journal_objects.is_empty()
                 && self.damaged_records.is_empty()
-                && self.chunks.iter().all(|chunk| chunk.rows_mended == chunk.rows);
+                && self.chunks.iter().all(|chunk| chunk.rows_repaired == chunk.rows);
             let state = match (self.is_accepted, is_repaired) {
                 (true, true) => "all rows are recovered",
                 (true, false) => "the loss is accepted",
@@ -188,20 +189,20 @@ impl LossReport {
 impl LostChunk {
     /// Returns whether some rows of this missing or damaged chunk cannot be sealed again from the log.
     fn has_lost_rows(&self) -> bool {
-        self.rows_mended == 0 || self.rows_mended < self.rows
+        self.rows_repaired == 0 || self.rows_repaired < self.rows
     }
 
     fn lines(&self) -> Vec<(&'static str, String)> {
-        let LostChunk { first_record, last_record, rows, rows_mended, file } = self;
+        let LostChunk { first_record, last_record, rows, rows_repaired, file } = self;
         let line = |label, rows| {
             (label, format!("{} of records {first_record} to {last_record}: {file}", counted(rows, "row")))
         };
         let mut lines = Vec::new();
-        if *rows_mended > 0 {
-            lines.push(line("mended", *rows_mended));
+        if *rows_repaired > 0 {
+            lines.push(line("mended", *rows_repaired));
         }
         if self.has_lost_rows() {
-            lines.push(line("lost", rows - rows_mended));
+            lines.push(line("lost", rows - rows_repaired));
         }
         lines
     }

@@ -86,7 +86,8 @@ pub struct ColumnReport {
     /// The number of cells that were converted; their original form is in `_exact`.
     pub conversions: u64,
     /// A pin type that would fit all misfits.
-    pub mend: Option<String>,
+    #[serde(rename = "mend")]
+    pub suggested_pin: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sent_as: Option<SentAs>,
 }
@@ -149,7 +150,7 @@ impl PinReport {
 
 impl From<ShapedColumn> for ColumnReport {
     fn from(column: ShapedColumn) -> ColumnReport {
-        let advised_type = advised_pin(&column).map(|kind| kind.to_string());
+        let suggested_pin = advised_pin(&column).map(|kind| kind.to_string());
         let ShapedColumn {
             path,
             name,
@@ -174,7 +175,7 @@ impl From<ShapedColumn> for ColumnReport {
             misfits,
             first_misfit,
             conversions,
-            mend: advised_type,
+            suggested_pin,
             sent_as: column.sent_as.map(|(format, offset_minutes)| SentAs { format, offset_minutes }),
         }
     }
@@ -183,7 +184,7 @@ impl From<ShapedColumn> for ColumnReport {
 /// The schema knows a type that takes the misfits. A pin also rewrites the other cells, so text takes the place of a type
 /// that may not hold those.
 fn advised_pin(column: &ShapedColumn) -> Option<Kind> {
-    let fitting = column.mend?;
+    let fitting = column.suggested_kind?;
     let is_narrower = match (column.kind, fitting) {
         (Kind::Decimal(digits, scale), Kind::Decimal(new_digits, new_scale)) => {
             new_scale < scale || new_digits - new_scale < digits - scale

@@ -57,6 +57,7 @@ impl Job {
         !matches!(self, Job::Part(_) | Job::Peek)
     }
 
+    /// Crash markers store these names.
     fn name(self) -> String {
         match self {
             Job::Part(first_record) => format!("part-{first_record}"),

@@ -42,7 +42,7 @@ pub struct ShapedColumn {
     /// The first record with such a value.
     pub first_misfit: Option<u64>,
     /// The type that would accept all misfits.
-    pub mend: Option<Kind>,
+    pub suggested_kind: Option<Kind>,
     /// How many cells hold a converted value, whose original is in `_exact`.
     pub conversions: u64,
     /// For dates and timestamps that are not in `_exact`: their original strftime format, and UTC offset in minutes.
@@ -74,7 +74,7 @@ impl Shape {
                 is_renamed: node.key != ITEMS && !node.name.eq_ignore_ascii_case(&plain_name(&node.key)),
                 misfits: tally.misfits.times,
                 first_misfit: tally.misfits.first,
-                mend: tally.suggested_kind,
+                suggested_kind: tally.suggested_kind,
                 conversions: tally.conversions,
                 sent_as: sent_as(node),
             });

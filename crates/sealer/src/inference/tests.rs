@@ -189,7 +189,7 @@ fn a_misfit_costs_its_cell_and_is_counted_with_the_pin_that_mends_it() {
     assert_eq!(texts(&rows, "_exact"), [None, None, Some(r#"{"p":"2"}"#), None, None]);
     let price = &shape.columns()[0];
     assert_eq!(
-        (price.misfits, price.first_misfit, price.mend, price.conversions),
+        (price.misfits, price.first_misfit, price.suggested_kind, price.conversions),
         (1, Some(2), Some(Kind::Text), 1)
     );
     assert_eq!((texts(&rows, "_text"), shape.misfits()), (vec![None, None, None, Some("7"), Some("no")], 2));
@@ -204,7 +204,7 @@ fn a_time_that_a_cell_would_cut_or_shift_is_a_misfit_until_a_person_pins_the_col
     let (mut shape, rows) = table(&records);
     assert_eq!(texts(&rows, "_rest"), [None, Some(records[1])]);
     for column in shape.columns() {
-        assert!(shape.pin(&Pin::new(&column.path, &column.mend.unwrap().to_string()).unwrap()));
+        assert!(shape.pin(&Pin::new(&column.path, &column.suggested_kind.unwrap().to_string()).unwrap()));
     }
     let (shape, rows) = fold(shape, &records.map(str::to_owned), &mut || false);
     assert_eq!((types(&shape).as_str(), texts(&rows, "_rest")), ("d:time l:time b:bool", vec![None, None]));
@@ -469,7 +469,7 @@ fn the_advised_pin_takes_every_misfit() {
     ] {
         let records: Vec<_> = values.iter().map(|value| format!(r#"{{"response_time":{value}}}"#)).collect();
         let (mut shape, _) = fold(Shape::new(&[]), &records, &mut || false);
-        assert_eq!(shape.columns()[0].mend, Some(wanted), "{values:?}");
+        assert_eq!(shape.columns()[0].suggested_kind, Some(wanted), "{values:?}");
         shape.pin(&Pin::new("response_time", &wanted.to_string()).unwrap());
         shape.reset_counts();
         assert_eq!(fold(shape, &records, &mut || false).0.misfits(), 0, "{values:?}");
