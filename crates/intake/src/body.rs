@@ -75,6 +75,7 @@ fn is_plain_ndjson(body: &[u8], declared: DeclaredFormat) -> bool {
         && declared.charset.is_none_or(|charset| charset == UTF_8)
         && body.starts_with(b"{\"")
         && accepts_all_lines(body)
+        && simdutf8::basic::from_utf8(body).is_ok()
 }
 
 fn decompressed(body: &[u8], bytes_max: usize) -> Result<Cow<'_, [u8]>, Error> {

@@ -1,6 +1,4 @@
-//! Detects the encoding and the format of input from its first bytes.
-
-use encoding_rs::{Encoding, UTF_16BE, UTF_16LE};
+//! Detects the format of input from its first bytes.
 
 use crate::error::Error;
 use crate::json::JsonReader;
@@ -33,15 +31,6 @@ const HTML_TAGS: [&str; 15] = [
 
 const TAR_MAGIC_AT: usize = 257;
 
-/// Returns the encoding that a byte order mark names, or UTF-16 if every second byte is zero.
-pub(crate) fn encoding(head: &[u8]) -> Option<&'static Encoding> {
-    match head {
-        [1..=0x7f, 0, 1..=0x7f, 0, ..] => Some(UTF_16LE),
-        [0, 1..=0x7f, 0, 1..=0x7f, ..] => Some(UTF_16BE),
-        _ => Encoding::for_bom(head).map(|(encoding, _)| encoding),
-    }
-}
-
 /// Fails if the decoded input is binary, or in a known unsupported format.
 pub(crate) fn ensure_text(head: &[u8]) -> Result<(), Error> {
     let head = head.get(..BINARY_CHECK_BYTES).unwrap_or(head);
@@ -54,7 +43,10 @@ pub(crate) fn ensure_text(head: &[u8]) -> Result<(), Error> {
     let binary = match head.get(TAR_MAGIC_AT..) {
         Some([b'u', b's', b't', b'a', b'r', ..]) => "a tar archive: extract it",
         _ if head.starts_with(b"ORC") => "an ORC file: convert it to Parquet",
-        _ => "binary, or text in UTF-32: send JSON, CSV or text in UTF-8",
+        _ => {
+            "binary, or text in UTF-32 or in UTF-16 without a byte order mark: send UTF-8, or name the encoding, as with \
+              `loghold append --encoding utf-16le`"
+        }
     };
     match recognized.or(is_binary.then_some(binary)) {
         Some(description) => Err(Error::Unsupported(format!("the input is {description}"))),

@@ -9,6 +9,8 @@ pub enum Error {
     Malformed(String),
     /// The input has a JSON syntax error. The message gives the position.
     InvalidJson(String),
+    /// CSV or JSON has bytes that are invalid in its encoding. The message gives the line.
+    InvalidEncoding(String),
     /// The input's format, compression or encoding is not supported.
     Unsupported(String),
     /// A record or a body exceeds its size limit.
@@ -21,6 +23,7 @@ impl Display for Error {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         let (Error::Malformed(message)
         | Error::InvalidJson(message)
+        | Error::InvalidEncoding(message)
         | Error::Unsupported(message)
         | Error::TooLarge(message)
         | Error::Unreadable(message)) = self;
@@ -35,10 +38,9 @@ pub(crate) fn format_limit(bytes: usize) -> String {
     if bytes >= 1 << 20 { format!("{} MiB", (bytes + (1 << 19)) >> 20) } else { format!("{bytes} bytes") }
 }
 
-/// Returns the warning for the sender that `line` is the first line of the input with invalid UTF-8.
-pub(crate) fn invalid_utf8_warning(line: u64) -> String {
-    format!(
-        "line {line} is the first with invalid UTF-8: the table shows U+FFFD for the invalid bytes, and keeps \
-         them in _raw"
-    )
+pub(crate) fn invalid_encoding(line: u64) -> Error {
+    Error::InvalidEncoding(format!(
+        "line {line}: the text is not valid UTF-8, or not valid in its declared encoding: name the right one, as with \
+         `loghold append --encoding windows-1252`, or with `charset` in the Content-Type"
+    ))
 }

@@ -59,7 +59,7 @@ pub struct ReadOptions {
 pub struct CsvOptions {
     /// The byte between cells.
     pub delimiter: Option<u8>,
-    /// The byte before a quote within a quoted cell.
+    /// The byte before a quote within a quoted cell. A backslash also makes `\N` NULL, and decodes a tab-separated dump.
     pub escape: Option<u8>,
     /// Whether the first row is the header, whatever it looks like.
     pub has_header: bool,

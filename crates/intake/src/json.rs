@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use crate::error::Error;
+use crate::error::{Error, invalid_encoding};
 use crate::fast_path::object_len;
 use crate::value::{Expected, minify, skip_value};
 use crate::window::Window;
@@ -22,8 +22,6 @@ pub(crate) struct JsonReader {
     has_non_object_element: bool,
     /// The end of the previous top-level value.
     previous_end: Option<ValueEnd>,
-    /// The number of the first input line with invalid UTF-8. Such bytes are kept in their record unchanged.
-    pub(crate) first_invalid_utf8_line: Option<u64>,
     closers: Vec<u8>,
     minified: Vec<u8>,
 }
@@ -71,11 +69,10 @@ impl JsonReader {
         let record = window.record();
         window.check(record.len())?;
         if !record.is_ascii()
-            && self.first_invalid_utf8_line.is_none()
-            && let Err(error) = str::from_utf8(record)
+            && let Err(error) = simdutf8::compat::from_utf8(record)
         {
             let before = record.get(..error.valid_up_to()).unwrap_or_default();
-            self.first_invalid_utf8_line = Some(line + memchr::memchr_iter(b'\n', before).count() as u64);
+            return Err(invalid_encoding(line + memchr::memchr_iter(b'\n', before).count() as u64));
         }
 
         if self.state == ParserState::TopLevel {
@@ -157,7 +154,7 @@ impl JsonReader {
 /// Parses bytes that must be exactly one JSON object, and returns it as a single-line record.
 pub(crate) fn parse_single_object(bytes: &[u8]) -> Result<Cow<'_, [u8]>, Error> {
     let bytes = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes).trim_ascii();
-    if object_len(bytes) == Some(bytes.len()) {
+    if object_len(bytes) == Some(bytes.len()) && simdutf8::basic::from_utf8(bytes).is_ok() {
         return Ok(bytes.into());
     }
     let mut window = Window::new(Box::new(bytes), bytes.len());
@@ -171,7 +168,9 @@ pub(crate) fn parse_single_object(bytes: &[u8]) -> Result<Cow<'_, [u8]>, Error> 
 
 /// Returns whether a line is exactly one JSON object.
 pub fn is_json_object(line: &[u8]) -> bool {
-    line.trim_ascii_start().starts_with(b"{") && parse_single_object(line).is_ok()
+    // A line of a log may have invalid bytes in its strings.
+    line.trim_ascii_start().starts_with(b"{")
+        && parse_single_object(String::from_utf8_lossy(line).as_bytes()).is_ok()
 }
 
 /// Skips whitespace without keeping it in the buffer, and peeks at the next byte.

@@ -3,18 +3,19 @@
 use std::fmt::{self, Debug, Formatter};
 use std::io::{Cursor, ErrorKind, Read};
 
-use encoding_rs::UTF_8;
-use encoding_rs_io::DecodeReaderBytesBuilder;
+use encoding_rs::{Encoding, UTF_8};
 
 use crate::batch_path::{BatchPath, Unwrapper};
 use crate::compression::Compression;
 use crate::csv::{ColumnTypes, CsvReader, looks_like_csv};
 use crate::detect;
-use crate::error::{Error, invalid_utf8_warning};
+use crate::error::Error;
 use crate::export::Export;
+use crate::fields::FieldSplitter;
 use crate::format::{DeclaredFormat, Format, ReadOptions};
 use crate::json::{BYTE_ORDER_MARK, JsonReader};
 use crate::lines::{MultilineReader, advance_line, next_line};
+use crate::transcoder::Transcoder;
 use crate::window::{LineEnds, Position, Window};
 
 /// The number of bytes needed to detect the compression and the encoding.
@@ -85,11 +86,12 @@ impl<'a> RecordReader<'a> {
         };
 
         let charset = options.charset.map(|charset| charset.0).or(declared.charset);
-        let encoding = detect::encoding(&head).or(charset).filter(|encoding| *encoding != UTF_8);
+        let encoding = Encoding::for_bom(&head)
+            .map(|(marked, _)| marked)
+            .or(charset)
+            .filter(|encoding| *encoding != UTF_8);
         let input = match encoding {
-            Some(encoding) => Box::new(
-                DecodeReaderBytesBuilder::new().encoding(Some(encoding)).bom_override(true).build(input),
-            ),
+            Some(encoding) => Box::new(Transcoder::new(input, encoding)),
             None => input,
         };
 
@@ -198,7 +200,8 @@ impl<'a> RecordReader<'a> {
     /// Returns the next record, or `None` at the end of the input. It has a line feed only with [`ReadOptions::multiline`].
     ///
     /// # Errors
-    /// [`Error::Malformed`] or [`Error::InvalidJson`] with the position of the error, [`Error::TooLarge`], or [`Error::Unreadable`].
+    /// [`Error::Malformed`], [`Error::InvalidJson`] or [`Error::InvalidEncoding`] with the position of the error,
+    /// [`Error::TooLarge`], or [`Error::Unreadable`].
     pub fn next_record(&mut self) -> Result<Option<&[u8]>, Error> {
         if let Some(unwrapper) = &mut self.unwrapper {
             while !unwrapper.advance()? {
@@ -242,6 +245,20 @@ impl<'a> RecordReader<'a> {
         self.window.has_open_record
     }
 
+    /// Returns the line of the last row of CSV, if it lacks its line break and has fewer cells than any row before it.
+    pub fn cut_line(&self) -> Option<u64> {
+        if let FormatReader::Csv(csv) = &self.reader { csv.cut_line } else { None }
+    }
+
+    /// Returns what splits the records of [`RecordReader::check_record`].
+    pub fn field_splitter(&self) -> FieldSplitter {
+        FieldSplitter(if let FormatReader::Csv(csv) = &self.reader {
+            Some(csv.cell_splitter())
+        } else {
+            None
+        })
+    }
+
     /// Returns whether a bare CR has ended a line of text.
     pub fn splits_at_carriage_returns(&self) -> bool {
         self.window.line_ends == LineEnds::LineFeedOrCarriageReturn
@@ -274,10 +291,7 @@ impl<'a> RecordReader<'a> {
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = match &self.reader {
             FormatReader::Csv(csv) => csv.warnings(),
-            FormatReader::Json(json) => {
-                json.first_invalid_utf8_line.map(invalid_utf8_warning).into_iter().collect()
-            }
-            FormatReader::Lines => Vec::new(),
+            FormatReader::Json(_) | FormatReader::Lines => Vec::new(),
             FormatReader::Multiline(lines) => lines.warning().into_iter().collect(),
         };
         warnings.extend(self.export.iter().flat_map(Export::warnings));
@@ -344,10 +358,10 @@ impl FormatReader {
             Format::Unknown if head.trim_ascii_start().starts_with(b"{") => {
                 FormatReader::Json(JsonReader::default())
             }
-            Format::Csv => FormatReader::Csv(Box::new(CsvReader::open(window, options)?)),
+            Format::Csv => FormatReader::Csv(Box::new(CsvReader::open(window, &options.csv)?)),
             Format::Unknown => {
                 if !is_html && looks_like_csv(window) {
-                    FormatReader::Csv(Box::new(CsvReader::open(window, options)?))
+                    FormatReader::Csv(Box::new(CsvReader::open(window, &options.csv)?))
                 } else {
                     FormatReader::Lines
                 }

@@ -38,8 +38,7 @@ struct LostChunk {
     last_record: u64,
     rows: u64,
     /// The number of these rows that are rebuilt from the stream's log.
-    #[serde(default)]
-    #[serde(rename = "rows_mended")]
+    #[serde(default, rename = "rows_mended")]
     rows_repaired: u64,
     /// One of the chunk's missing or corrupt files.
     file: String,

@@ -141,11 +141,16 @@ impl Dates {
         self.has(Finding::LocalTime)
     }
 
+    /// Returns whether all are dates, all are timestamps without a zone, or all have one.
+    pub(super) fn has_one_kind(&self) -> bool {
+        let kinds = [Finding::WithoutTime, Finding::LocalTime, Finding::ZonedTime];
+        kinds.iter().filter(|finding| self.has(**finding)).count() <= 1
+    }
+
     fn unambiguous_reading(&self) -> Reading {
         let kind = self.kind();
-        // A table takes the type from the first value, so all values have to be of one type.
-        let types = [Finding::WithoutTime, Finding::LocalTime, Finding::ZonedTime];
-        if self.has(Finding::NotRfc3339) || types.iter().filter(|finding| self.has(**finding)).count() > 1 {
+        // A table takes the type from the first value, and would need a rewrite for another.
+        if self.has(Finding::NotRfc3339) || !self.has_one_kind() {
             Reading::Pin(kind.to_owned())
         } else {
             Reading::Inferred(kind)

@@ -6,10 +6,12 @@ mod conversion;
 mod date;
 mod dates;
 mod dialect;
+mod dump;
 mod header;
 mod kinds;
 mod notes;
 mod numbers;
+mod representatives;
 mod row;
 mod sharing;
 mod types;
@@ -17,17 +19,15 @@ mod types;
 use std::borrow::Cow;
 use std::collections::HashSet;
 
-use encoding_rs::{UTF_8, WINDOWS_1252};
-
 use crate::csv::cell::CellKind;
 use crate::csv::column::Column;
 use crate::csv::conversion::{Conversion, Converted, loses_zeros};
 use crate::csv::dialect::{Dialect, is_column_name};
-use crate::csv::row::RowReader;
+use crate::csv::row::{RowReader, has_line_end};
 pub use crate::csv::types::{ColumnTypes, Declaration, StoredType};
-use crate::error::{Error, invalid_utf8_warning};
+use crate::error::{Error, invalid_encoding};
 use crate::export::Export;
-use crate::format::{CsvOptions, ReadOptions};
+use crate::format::CsvOptions;
 use crate::json_string::push_json_string;
 use crate::window::Window;
 
@@ -52,13 +52,15 @@ pub(crate) struct CsvReader {
     writers: Vec<(Vec<u8>, Conversion)>,
     /// The most bytes that a record has besides those of its cells.
     overhead_bytes: usize,
-    charset: Charset,
     /// The rows above the header, as a warning quotes them.
     titles: Vec<String>,
     /// The first line with fewer cells than the header, and the first that repeats the header.
     first_short_line: Option<u64>,
     first_repeated_header_line: Option<u64>,
-    first_invalid_utf8_line: Option<u64>,
+    /// The fewest cells that the header or a row has had.
+    cells_min: usize,
+    /// The line of a last row that has fewer, and no line break.
+    pub(crate) cut_line: Option<u64>,
     /// Whether a file with one column has an empty line, which is how it would write NULL.
     has_empty_line: bool,
     /// The position of the first column whose name is also one of its values.
@@ -71,12 +73,21 @@ pub(crate) struct CsvReader {
     record: Vec<u8>,
 }
 
-/// The encoding detected from the non-ASCII cells so far.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Charset {
-    Undetermined,
-    Utf8,
-    Windows1252,
+/// Splits rows that a [`CsvReader`] has read before.
+#[derive(Debug)]
+pub(crate) struct CellSplitter {
+    rows: RowReader,
+    names: Vec<String>,
+}
+
+impl CellSplitter {
+    pub(crate) fn split(&mut self, row: &[u8], mut visit: impl FnMut(&[u8], &[u8])) {
+        if self.rows.advance(&mut Window::new(Box::new(row), row.len())) == Ok(true) {
+            for (name, cell) in self.names.iter().zip(self.rows.cells()) {
+                visit(name.as_bytes(), cell);
+            }
+        }
+    }
 }
 
 /// Returns whether input of an unknown format is CSV. Blocks for a second line only if the first looks like a header.
@@ -93,8 +104,7 @@ pub(crate) fn looks_like_csv(window: &mut Window<'_>) -> bool {
 
 impl CsvReader {
     /// Creates a reader, and consumes the input up to the end of the header row.
-    pub(crate) fn open(window: &mut Window<'_>, options: &ReadOptions) -> Result<CsvReader, Error> {
-        let ReadOptions { csv: options, charset, .. } = options;
+    pub(crate) fn open(window: &mut Window<'_>, options: &CsvOptions) -> Result<CsvReader, Error> {
         let in_file = declared_delimiter(window.buffered());
         if let Some(delimiter) = in_file {
             RowReader::new(delimiter, None).advance(window)?;
@@ -110,21 +120,21 @@ impl CsvReader {
             )));
         }
 
-        let mut rows = RowReader::new(dialect.delimiter, options.escape);
+        let is_dump = dump::is_dump(window.buffered(), dialect.delimiter, options.escape);
+        let mut rows =
+            if is_dump { RowReader::for_dump() } else { RowReader::new(dialect.delimiter, options.escape) };
         let mut titles = Vec::new();
         for _ in 0..dialect.title_rows {
             rows.advance(window)?;
-            titles.push(quoted_title(&rows, dialect.delimiter));
+            titles.push(quoted_title(&texts(&rows)?, dialect.delimiter));
         }
 
-        let is_utf8 = charset.is_some_and(|charset| charset.0 == UTF_8);
-        let mut charset = if is_utf8 { Charset::Utf8 } else { Charset::Undetermined };
         let mut header = Vec::new();
         let mut is_padded = false;
         if (options.has_header || options.columns.is_empty()) && rows.advance(window)? {
             is_padded =
                 rows.cells().nth(1).is_some() && rows.cells().skip(1).all(|name| name.starts_with(b" "));
-            header = decode(&rows, &mut charset).0.iter().map(|name| name.trim().to_owned()).collect();
+            header = texts(&rows)?.iter().map(|name| name.trim().to_owned()).collect();
         }
         if !options.has_header {
             ensure_header(&header, &dialect, rows.line)?;
@@ -145,15 +155,15 @@ impl CsvReader {
 
         Ok(CsvReader {
             rows,
+            cells_min: columns.len(),
+            cut_line: None,
             types: ColumnTypes::new(columns, dialect.delimiter),
             writers: Vec::new(),
             overhead_bytes,
             header,
-            charset,
             titles,
             first_short_line: None,
             first_repeated_header_line: None,
-            first_invalid_utf8_line: None,
             has_empty_line: false,
             name_among_values: None,
             total_line: None,
@@ -164,6 +174,11 @@ impl CsvReader {
 
     pub(crate) fn export(&self) -> Option<Export> {
         Export::of_names(&self.types.columns.iter().map(|column| column.name.clone()).collect::<Vec<_>>())
+    }
+
+    pub(crate) fn cell_splitter(&self) -> CellSplitter {
+        let names = self.types.columns.iter().map(|column| column.name.clone()).collect();
+        CellSplitter { rows: self.rows.clone(), names }
     }
 
     pub(crate) fn column_types(&self) -> &ColumnTypes {
@@ -191,7 +206,7 @@ impl CsvReader {
     fn advance(&mut self, window: &mut Window<'_>, unconverted_bytes: usize) -> Result<bool, Error> {
         let width = self.types.columns.len();
         while self.rows.advance(window)? {
-            let (mut cells, is_lossy) = decode(&self.rows, &mut self.charset);
+            let mut cells = texts(&self.rows)?;
             let line = self.rows.line;
             self.has_empty_line |= width == 1 && self.rows.follows_empty_line;
             if self.is_padded {
@@ -214,9 +229,9 @@ impl CsvReader {
             }
             if cells.len() < width {
                 self.first_short_line.get_or_insert(line);
-            }
-            if is_lossy {
-                self.first_invalid_utf8_line.get_or_insert(line);
+                self.cut_line =
+                    (cells.len() < self.cells_min && !has_line_end(window.record())).then_some(line);
+                self.cells_min = self.cells_min.min(cells.len());
             }
 
             // An earlier pass has seen all rows of a complete survey.
@@ -234,14 +249,7 @@ impl CsvReader {
             if self.writers.is_empty() {
                 self.writers.extend(self.types.columns.iter().map(|column| writer_of(column, &self.types)));
             }
-            // If decoding the row replaced invalid UTF-8 with U+FFFD, write strings from the undecoded cells, so that
-            // the record keeps the original bytes.
-            let raw_cells = self
-                .rows
-                .cells()
-                .map(|cell| is_lossy.then(|| if self.is_padded { cell.trim_ascii() } else { cell }));
-            let cells = cells.iter().map(AsRef::as_ref).zip(raw_cells);
-            write_object(&mut self.record, &self.writers, window.record(), cells);
+            write_object(&mut self.record, &self.writers, window.record(), &cells);
             window.check(self.record.len())?;
             return Ok(true);
         }
@@ -257,16 +265,6 @@ impl CsvReader {
             let count = self.titles.len();
             let titles = self.titles.join(", ");
             warnings.push(format!("rows above the header are skipped as titles: {count} ({titles})"));
-        }
-        if self.charset == Charset::Windows1252 {
-            warnings.push(
-                "the text is not in UTF-8, and is read as Windows-1252; `loghold append` has --encoding"
-                    .to_owned(),
-            );
-        }
-
-        if let Some(line) = self.first_invalid_utf8_line {
-            warnings.push(invalid_utf8_warning(line));
         }
         if let Some(column) = self.name_among_values.and_then(|position| self.types.columns.get(position)) {
             warnings.push(format!(
@@ -386,33 +384,16 @@ fn declared_delimiter(head: &[u8]) -> Option<u8> {
     }
 }
 
-fn quoted_title(rows: &RowReader, delimiter: u8) -> String {
+fn quoted_title(cells: &[Cow<'_, str>], delimiter: u8) -> String {
     let delimiter = char::from(delimiter);
-    let text = decode(rows, &mut Charset::Undetermined).0.join(delimiter.to_string().as_str());
+    let text = cells.join(delimiter.to_string().as_str());
     let mut chars = text.trim_end_matches(delimiter).chars();
     let shown: String = chars.by_ref().take(TITLE_CHARS_MAX).collect();
     format!("{shown:?}{}", if chars.next().is_some() { "…" } else { "" })
 }
 
-/// Decodes the cells of the current row as UTF-8 or Windows-1252. Also returns whether invalid bytes were replaced with
-/// U+FFFD.
-fn decode<'a>(rows: &'a RowReader, charset: &mut Charset) -> (Vec<Cow<'a, str>>, bool) {
-    if let Some(cells) = rows.texts() {
-        if *charset == Charset::Undetermined && !cells.iter().all(|cell| cell.is_ascii()) {
-            *charset = Charset::Utf8;
-        }
-        return (cells, false);
-    }
-    let chunks = || rows.cells().flat_map(<[u8]>::utf8_chunks);
-    let multibyte_chars =
-        chunks().flat_map(|chunk| chunk.valid().chars()).filter(|ch| !ch.is_ascii()).count();
-    if *charset == Charset::Utf8
-        || multibyte_chars > chunks().filter(|chunk| !chunk.invalid().is_empty()).count()
-    {
-        return (rows.cells().map(String::from_utf8_lossy).collect(), true);
-    }
-    *charset = Charset::Windows1252;
-    (rows.cells().map(|cell| WINDOWS_1252.decode_without_bom_handling(cell).0).collect(), false)
+fn texts(rows: &RowReader) -> Result<Vec<Cow<'_, str>>, Error> {
+    rows.texts().ok_or_else(|| invalid_encoding(rows.line))
 }
 
 /// Makes the column names unique: an unnamed column becomes `column_3`, and a duplicate becomes `name_2`.
@@ -432,15 +413,10 @@ fn distinct_names(header: &[String]) -> Vec<String> {
     (1..).zip(header).map(name_of).collect()
 }
 
-fn write_object<'c>(
-    record: &mut Vec<u8>,
-    writers: &[(Vec<u8>, Conversion)],
-    row: &[u8],
-    cells: impl Iterator<Item = (&'c str, Option<&'c [u8]>)>,
-) {
+fn write_object(record: &mut Vec<u8>, writers: &[(Vec<u8>, Conversion)], row: &[u8], cells: &[Cow<'_, str>]) {
     record.clear();
     record.push(b'{');
-    for ((key, conversion), (cell, raw)) in writers.iter().zip(cells) {
+    for ((key, conversion), cell) in writers.iter().zip(cells) {
         let trimmed = trim(cell);
         let start = record.len();
         // Spaces pad a cell, unless they are in quotes.
@@ -455,7 +431,7 @@ fn write_object<'c>(
         match conversion.write(trimmed, || is_quoted(row, trimmed), record) {
             Converted::Written => {}
             Converted::Empty => record.truncate(start),
-            Converted::Unchanged => push_json_string(record, raw.unwrap_or(cell.as_bytes())),
+            Converted::Unchanged => push_json_string(record, cell.as_bytes()),
         }
     }
     record.push(b'}');

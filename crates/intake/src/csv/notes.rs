@@ -115,7 +115,7 @@ fn misfit_note(name: &str, cell: &Example, expected: &str) -> String {
 }
 
 /// Returns whether a numeric column of the table gets a cell as a string, although it has the spelling of a number.
-fn has_unclear_numbers(column: &Column, kind: JsonType, locale: Locale) -> bool {
+pub(super) fn has_unclear_numbers(column: &Column, kind: JsonType, locale: Locale) -> bool {
     let kinds = column.kinds();
     (kinds.has(CommaOrThousands) && kind == JsonType::Text)
         || (kinds.has(DecimalComma) && !column.reads_decimal_commas(locale))

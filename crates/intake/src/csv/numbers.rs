@@ -141,6 +141,18 @@ impl Numbers {
         }
     }
 
+    /// Returns [`Numbers::samples`], and numbers with as many digits as any has. The largest is odd, so that a double
+    /// rounds it if it would round another.
+    pub(super) fn representatives(&self) -> Vec<String> {
+        let mut numbers = self.samples();
+        numbers.push((self.max | 1).to_string());
+        numbers.extend((self.scale > 0).then(|| format!("{}.{}", self.max, "1".repeat(self.scale))));
+        numbers.extend(
+            self.has_exponent.then(|| if self.exceeds_double { "1e999" } else { "1e300" }.to_owned()),
+        );
+        numbers
+    }
+
     /// Returns JSON numbers that stand for the first one and for the extremes.
     pub(super) fn samples(&self) -> Vec<String> {
         let Some(first) = self.first else { return Vec::new() };

@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use csv_core::{ReadRecordResult, Reader, ReaderBuilder};
 
+use crate::csv::dump;
 use crate::error::Error;
 use crate::window::{TARGET_BUFFER_BYTES, Window};
 
@@ -17,11 +18,16 @@ const TEXT_AFTER_QUOTE: &str =
 const ESCAPED_QUOTE: &str = "a cell continues after a quote that follows a backslash: if that escapes it, use \
      `loghold append --escape '\\'`";
 
+const UNKNOWN_ESCAPE: &str = "with --escape, tab-separated text is read as a dump of PostgreSQL or ClickHouse, but \
+     this backslash begins none of their escapes: omit the option, or export the table with commas";
+
 #[derive(Debug)]
 pub(super) struct RowReader {
     parser: Reader,
     delimiter: u8,
     escape: Option<u8>,
+    /// Whether quotes are text, and all cells have escapes.
+    is_dump: bool,
     /// The cells of the current row, with `gap` bytes between them. `ends` has the end offset of each.
     bytes: Vec<u8>,
     ends: Vec<usize>,
@@ -50,6 +56,7 @@ impl RowReader {
             parser,
             delimiter,
             escape,
+            is_dump: false,
             first_blank_row_line: None,
             bytes: vec![0; 256],
             ends: vec![0; 16],
@@ -64,6 +71,11 @@ impl RowReader {
         }
     }
 
+    pub(super) fn for_dump() -> RowReader {
+        let parser = ReaderBuilder::new().delimiter(b'\t').quoting(false).build();
+        RowReader { parser, is_dump: true, ..RowReader::new(b'\t', Some(b'\\')) }
+    }
+
     /// Reads the next row that is not blank. Returns `false` at the end of the input.
     pub(super) fn advance(&mut self, window: &mut Window<'_>) -> Result<bool, Error> {
         let next_line = window.line();
@@ -71,6 +83,9 @@ impl RowReader {
             if self.cells().any(|cell| !cell.trim_ascii().is_empty()) {
                 self.follows_empty_line = self.line > next_line;
                 self.previous_cell_count = self.cell_count;
+                if self.escape == Some(b'\\') && window.record().contains(&b'\\') {
+                    self.unescape(window.record())?;
+                }
                 return Ok(true);
             }
             if !window.record().trim_ascii().is_empty() {
@@ -79,6 +94,27 @@ impl RowReader {
         }
         self.follows_empty_line = self.line > next_line;
         Ok(false)
+    }
+
+    /// Empties the cells that stand for NULL, and decodes the others of a dump.
+    fn unescape(&mut self, row: &[u8]) -> Result<(), Error> {
+        // The parser has already made `\N` of a quoted `\\N`, which is text.
+        let may_have_null = self.is_dump || memchr::memmem::find(row, br#""\\N""#).is_none();
+        let mut bytes = Vec::with_capacity(self.bytes.len());
+        let mut ends = Vec::with_capacity(self.ends.len());
+        for cell in self.cells() {
+            match cell {
+                dump::NULL if may_have_null => {}
+                _ if self.is_dump => dump::unescape(cell, &mut bytes)
+                    .ok_or_else(|| Error::Malformed(format!("line {}: {UNKNOWN_ESCAPE}", self.line)))?,
+                _ => bytes.extend_from_slice(cell),
+            }
+            ends.push(bytes.len());
+        }
+        bytes.resize(self.bytes.len(), 0);
+        ends.resize(self.ends.len(), 0);
+        (self.bytes, self.ends, self.gap) = (bytes, ends, 0);
+        Ok(())
     }
 
     pub(super) fn cells(&self) -> impl Iterator<Item = &[u8]> {
@@ -256,6 +292,9 @@ impl RowReader {
 
     /// Returns an error message if a row's quoting is malformed. An unclosed quote would swallow the following rows.
     fn quoting_error(&self, row: &[u8]) -> Option<&'static str> {
+        if self.is_dump {
+            return None;
+        }
         let mut marks = memchr::memchr2_iter(b'"', self.escape.unwrap_or(b'"'), row);
         let mut may_have_escapes = false;
         while let Some(opening) = marks.next() {
@@ -309,8 +348,9 @@ impl RowReader {
 /// Valid only between rows, where the parser has no state. The library's own `clone` loses a part of its tables.
 impl Clone for RowReader {
     fn clone(&self) -> RowReader {
-        let parser = RowReader::new(self.delimiter, self.escape).parser;
-        RowReader { parser, bytes: self.bytes.clone(), ends: self.ends.clone(), ..*self }
+        let fresh =
+            if self.is_dump { RowReader::for_dump() } else { RowReader::new(self.delimiter, self.escape) };
+        RowReader { parser: fresh.parser, bytes: self.bytes.clone(), ends: self.ends.clone(), ..*self }
     }
 }
 
@@ -325,6 +365,6 @@ fn after_line(bytes: &[u8], len: usize) -> &[u8] {
     rest.split_at(rest.iter().take_while(|byte| b"\r\n".contains(byte)).count()).1
 }
 
-fn has_line_end(row: &[u8]) -> bool {
+pub(super) fn has_line_end(row: &[u8]) -> bool {
     matches!(row.last(), Some(b'\n' | b'\r'))
 }

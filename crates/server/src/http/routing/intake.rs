@@ -186,7 +186,10 @@ pub(crate) async fn convert<T: Send + 'static>(
 impl From<Error> for Problem {
     fn from(error: Error) -> Problem {
         let code = match error {
-            Error::Malformed(_) | Error::InvalidJson(_) | Error::Unreadable(_) => "invalid",
+            Error::Malformed(_)
+            | Error::InvalidJson(_)
+            | Error::InvalidEncoding(_)
+            | Error::Unreadable(_) => "invalid",
             Error::Unsupported(_) => "unsupported",
             Error::TooLarge(_) => "too_large",
         };
