@@ -6,7 +6,7 @@ use datafusion::error::{DataFusionError, Result};
 use datafusion::sql::sqlparser::ast::{Expr, Ident};
 
 use crate::dialect::syntax::{quoted, with_fields};
-use crate::error::{invalid_name, unknown_column};
+use crate::error::{invalid_name, numbered_names, unknown_column};
 
 /// The output of the subquery that stands for a scalar function in `FROM`, until its alias renames it.
 pub(super) const SCALAR_COLUMN: &str = "#scalar";
@@ -69,6 +69,20 @@ pub(super) fn is_same_name(name: &str, other: &str) -> bool {
     name.eq_ignore_ascii_case(other) || (!name.is_ascii() && name.to_lowercase() == other.to_lowercase())
 }
 
+/// Returns a message and a hint if `written`, which has found the column `found` in another case, is the key of a
+/// sibling. After `status`, the key `Status` gets the column `Status_2`.
+pub(super) fn other_key<'n>(
+    written: &str,
+    found: &str,
+    siblings: impl Iterator<Item = &'n str>,
+) -> Option<(String, String)> {
+    let other = (written != found).then(|| numbered_names(written, siblings).next())??;
+    Some((
+        format!("{written} is ambiguous: the keys {found} and {written} differ only in case"),
+        format!("write {other} for the key {written}, or \"{found}\" for the key {found}"),
+    ))
+}
+
 impl Scope {
     pub(super) fn new(schema: &DFSchema) -> Scope {
         Scope { columns: schema.iter().map(|(table, field)| Column::new(table, field)).collect() }
@@ -102,6 +116,14 @@ impl Scope {
                 .collect();
             let message = format!("several tables have a column {}", name.value);
             return Err(invalid_name(name, message, format!("write {}", spellings.join(" or "))));
+        }
+        if let Some((_, column)) = matches.first() {
+            let siblings = self.columns.iter().filter(|other| other.table == column.table);
+            if let Some((message, hint)) =
+                other_key(&name.value, &column.name, siblings.map(|other| other.name.as_str()))
+            {
+                return Err(invalid_name(name, message, hint));
+            }
         }
         Ok(matches.first().map(|(index, _)| *index))
     }

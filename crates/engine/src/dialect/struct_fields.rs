@@ -6,10 +6,10 @@ use datafusion::error::Result;
 use datafusion::functions::core::expr_fn::get_field;
 use datafusion::logical_expr::planner::{ExprPlanner, PlannerResult, RawFieldAccessExpr};
 use datafusion::logical_expr::{Expr, ExprSchemable, GetFieldAccess};
-use engine_rows::sql_type_name;
+use engine_rows::{query_error, sql_type_name};
 use query_wire::{QueryError, QueryErrorKind};
 
-use crate::dialect::scope::is_same_name;
+use crate::dialect::scope::{is_same_name, other_key};
 use crate::error::{invalid_query, unknown_name};
 
 #[derive(Debug)]
@@ -34,6 +34,9 @@ impl ExprPlanner for StructFieldPlanner {
                         QueryError::new(QueryErrorKind::Query, format!("{parent} has no field {name}"));
                     return Err(unknown_name(error, &name, names));
                 };
+                if let Some((message, hint)) = other_key(&name, field, names) {
+                    return Err(query_error(message, hint));
+                }
                 Ok(PlannerResult::Planned(get_field(raw.expr, field)))
             }
             DataType::Map(..) | DataType::Dictionary(..) | DataType::Null => Ok(PlannerResult::Original(raw)),

@@ -105,9 +105,29 @@ pub(crate) fn unknown_name<'k>(
     DataFusionError::External(Box::new(UnknownNameError { error, name: name.to_owned() }))
 }
 
+/// Returns those of `names` that are `name` with a suffix such as `_2`. Keys that would share a column name get those.
+pub(crate) fn numbered_names<'k>(
+    name: &str,
+    names: impl Iterator<Item = &'k str>,
+) -> impl Iterator<Item = &'k str> {
+    names.filter(move |other| {
+        other.rsplit_once('_').is_some_and(|(stem, number)| stem == name && number.parse::<u8>().is_ok())
+    })
+}
+
+/// Returns the hint for a name that several keys would have, and that therefore none has.
+fn shared_name_hint<'k>(name: &str, names: impl Iterator<Item = &'k str>) -> Option<String> {
+    let numbered: Vec<&str> = numbered_names(name, names).collect();
+    (numbered.len() > 1)
+        .then(|| format!("write {}; `loghold stream show` lists their keys", numbered.join(" or ")))
+}
+
 /// Returns a hint that names the closest of `candidates`, or lists them if none is close.
 fn suggestion<'k>(name: &str, candidates: impl Iterator<Item = &'k str>) -> Option<String> {
     let mut candidates: Vec<&str> = candidates.collect();
+    if let Some(hint) = shared_name_hint(name, candidates.iter().copied()) {
+        return Some(hint);
+    }
     // The overloads of a function have one name.
     candidates.dedup();
     if candidates.is_empty() {
@@ -234,6 +254,8 @@ fn unknown_column_error(
     });
     let hint = if is_quoted_path {
         Some(quoted_path_hint(name))
+    } else if let Some(hint) = shared_name_hint(name, names.clone()) {
+        Some(hint)
     } else if let Some((before, _)) = sql.split_once(&format!("\"{name}\"")) {
         Some(quoting_hint(name, before, nearest))
     } else {

@@ -69,22 +69,32 @@ fn parse_bool(value: &Json<'_>) -> Option<bool> {
 impl Node {
     /// Converts a value to this column's type. Returns the cell, and whether the value can be rebuilt from it
     /// exactly, or `None` for a misfit. The value may widen the column, or remove its twin.
+    ///
+    /// With rule 6, an inferred column reads all notations that a pinned one does. No cell that an earlier rule gives
+    /// differs.
     #[inline]
-    pub(super) fn cell<'v>(&mut self, value: &'v Json<'_>, record: u64) -> Option<(Cell<'v>, bool)> {
+    pub(super) fn cell<'v>(
+        &mut self,
+        value: &'v Json<'_>,
+        record: u64,
+        has_rule_6: bool,
+    ) -> Option<(Cell<'v>, bool)> {
+        let reads_all_notations = self.is_pinned || has_rule_6;
         match (self.kind, value) {
             (Kind::Text, Json::Text(text)) => Some((Cell::Text(Cow::Borrowed(text)), true)),
             (Kind::Text | Kind::Json, _) => {
                 Some((Cell::Text(text_of(value).into()), self.kind == Kind::Json))
             }
             (Kind::Bool, Json::Bool(is_true)) => Some((Cell::Bool(*is_true), true)),
-            (Kind::Bool, _) if self.is_pinned => Some((Cell::Bool(parse_bool(value)?), false)),
+            (Kind::Bool, _) if reads_all_notations => Some((Cell::Bool(parse_bool(value)?), false)),
             // A pin has set the zone, the unit or the format of this column's dates or timestamps.
             _ if self.zone.is_some() => Some((Cell::Integer(self.zoned_micros(value)?.into()), false)),
             _ if let Some(unit) = self.unit => self.counted_cell(unit, value),
             _ if self.format.is_some() => self.formatted_cell(value),
             (Kind::Date | Kind::Time | Kind::LocalTime, _) => Time::of(value)
-                .or_else(|| time_pattern::read(value.text().filter(|_| self.is_pinned)?))
-                .filter(|time| self.accepts(time))
+                .or_else(|| time_pattern::read(value.text().filter(|_| reads_all_notations)?))
+                .or_else(|| self.before_epoch(value).filter(|_| has_rule_6))
+                .filter(|time| self.accepts(time, reads_all_notations))
                 .map(|time| self.time_cell(&time, value)),
             (Kind::Double, Json::Text(text)) if let Some(mark) = self.decimal_mark => {
                 Some((Cell::F64(mark.read(text)?), false))
@@ -99,13 +109,8 @@ impl Node {
 
     /// Returns whether the column accepts a timestamp: the user pinned its type, or the conversion keeps date and
     /// time of day.
-    fn accepts(&self, time: &Time<'_>) -> bool {
-        let has_no_offset = match &time.form {
-            Form::Text { zone, .. } => zone.is_empty(),
-            Form::Pattern { minutes, .. } => *minutes == 0,
-            Form::Day => true,
-            Form::Count(_) | Form::Quoted(_) => false,
-        };
+    fn accepts(&self, time: &Time<'_>, reads_all_notations: bool) -> bool {
+        let has_no_offset = time.has_no_offset();
         match self.kind {
             _ if self.is_pinned && !self.is_guessed => true,
             Kind::Time => true,
@@ -113,9 +118,21 @@ impl Node {
             // A date column.
             _ => {
                 time.form == Form::Day
-                    || (self.is_guessed && has_no_offset && time.micros % MICROS_IN_DAY == 0)
+                    || (reads_all_notations && has_no_offset && time.micros % MICROS_IN_DAY == 0)
             }
         }
+    }
+
+    /// Reads 0 or a negative number in the unit of the column's Unix timestamps. Programs send those for a time that is
+    /// not set, so they say nothing against the column's type.
+    fn before_epoch(&self, value: &Json<'_>) -> Option<Time<'static>> {
+        let Some(form @ Form::Count(unit)) = &self.form else { return None };
+        let (micros, is_lossless) = Unit::named(unit)?.read(Number::of(value)?)?;
+        (micros <= 0 && is_lossless && value.text().is_none()).then(|| Time {
+            micros,
+            form: form.clone(),
+            is_lossless,
+        })
     }
 
     /// Converts a parsed timestamp. The column's first timestamp sets its `form`.
@@ -197,7 +214,7 @@ impl Node {
     /// Splits a timestamp into its microseconds and its sub-microsecond digits, if the cell would lose nothing else.
     pub(super) fn sub_micros<'v>(&self, value: &'v Json<'_>) -> Option<(i64, Cow<'v, str>)> {
         let form = self.form.as_ref().filter(|_| matches!(self.kind, Kind::Time | Kind::LocalTime))?;
-        let time = Time::of(value).filter(|time| self.accepts(time))?;
+        let time = Time::of(value).filter(|time| self.accepts(time, true))?;
         let is_exact = time.is_lossless && time.form == *form;
         Some((time.micros, time.sub_micro_digits(value, form).filter(|_| !is_exact)?))
     }

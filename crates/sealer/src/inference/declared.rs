@@ -31,7 +31,7 @@ impl Kind {
         let [Some((one, _)), Some((other, _))] = &values else { return false };
         let mut column = Node::new(0, "", String::new(), self, 0);
         column.is_pinned = true;
-        matches!((column.cell(one, 0), column.cell(other, 0)), (Some((one, _)), Some((other, _))) if one == other)
+        matches!((column.cell(one, 0, false), column.cell(other, 0, false)), (Some((one, _)), Some((other, _))) if one == other)
     }
 }
 

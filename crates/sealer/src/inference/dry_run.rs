@@ -69,6 +69,12 @@ impl DryRun {
         self.next_id = self.next_id.next();
     }
 
+    /// Returns how many values so far would be in no column, or would be rounded.
+    pub fn unfit_values(&self) -> u64 {
+        let shape = self.rows.shape();
+        shape.misfits() + shape.dry_run.as_ref().map_or(0, |state| state.rounded.times)
+    }
+
     /// Returns the schema after the last record. If the run began with an excerpt, it counts only these records.
     pub fn finish(self) -> Shape {
         self.rows.into_shape()

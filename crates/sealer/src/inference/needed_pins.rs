@@ -19,6 +19,6 @@ impl Pin {
         // A scratch column, whose id, key, name and record numbers do not matter. `cell` returns `None` for a misfit.
         let mut column = Node::new(0, "", String::new(), kind, 0);
         column.has_twin = has_twin;
-        values.iter().any(|(value, _)| column.cell(value, 0).is_none())
+        values.iter().any(|(value, _)| column.cell(value, 0, false).is_none())
     }
 }

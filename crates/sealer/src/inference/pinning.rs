@@ -247,6 +247,8 @@ impl Shape {
             is_pinned: true,
             is_guessed: pin.is_guess(),
             is_parsed: node.is_parsed,
+            // Some of the numbers that were taken for Unix timestamps may have fractions.
+            has_twin: pin.is_promotion() && (node.kind, kind) == (Kind::Time, Kind::Long),
             ..Node::new(self.last_id, &node.key, node.name.clone(), kind, node.since)
         };
         // A struct of parsed fields has `_text`, for the strings that do not match.

@@ -1,13 +1,21 @@
 //! Type promotion: widens a column, so that it accepts the values of all versions of a producer's schema.
 //!
 //! A producer declares its column types as *guesses*: pins (type overrides) that, unlike a user's, may still widen. A
-//! *promotion* is a guess that replaces the type of an existing column by a common supertype.
+//! *promotion* is a guess that replaces the type of an existing column by a common supertype. A value can call for one
+//! too: a timestamp in a column of dates, or a number that disproves a guess of Unix timestamps.
 
 use crate::inference::choice::Choice;
 use crate::inference::guesses::Guess;
 use crate::inference::kind::{DIGITS_MAX, Kind};
 use crate::inference::pins::{ITEMS, Pin};
+use crate::inference::time::{Form, Time};
+use crate::inference::time_pattern;
 use crate::inference::tree::{Node, Shape};
+use crate::values::json::Json;
+
+/// The numbers of a column are no Unix timestamps if one in so many records has one that is out of their range. Fewer are
+/// errors of a sender, which must not change the type of a long-standing column.
+const RECORDS_PER_COUNTEREXAMPLE: u64 = 100;
 
 impl Kind {
     /// Returns the common supertype of this type and `other`.
@@ -74,7 +82,56 @@ impl Pin {
     }
 }
 
+impl Node {
+    /// Notes the promotion that gives a misfit of rule 6 its cell, if there is one. The misfit is counted already.
+    pub(super) fn note_promotion(&mut self, value: &Json<'_>, record: u64, rule_6_from: u64) {
+        if (self.is_pinned && !self.is_guessed) || self.has_pinned_time_syntax() {
+            return;
+        }
+        let tally = &self.tally;
+        let needed = match self.kind {
+            Kind::Date | Kind::LocalTime => Time::of(value)
+                .or_else(|| time_pattern::read(value.text()?))
+                .map(|time| if time.has_no_offset() { Kind::LocalTime } else { Kind::Time }),
+            // A column from before that rule keeps the values of its rows, and a converted cell may have been a string.
+            Kind::Time if matches!(self.form, Some(Form::Count(_))) && !self.is_pinned => {
+                let is_disproved = self.since >= rule_6_from
+                    && tally.conversions == 0
+                    && tally.misfits.times * RECORDS_PER_COUNTEREXAMPLE >= record.saturating_sub(self.since);
+                tally.suggested_kind.filter(|kind| is_disproved && matches!(kind, Kind::Long | Kind::Double))
+            }
+            _ => None,
+        };
+        if let Some(needed) = needed {
+            self.tally.promotion =
+                Some(tally.promotion.map_or(needed, |earlier| earlier.common_with(needed)));
+        }
+    }
+
+    fn collect_promotions(&self, path: &mut Vec<String>, found: &mut Vec<(Vec<String>, Kind)>) {
+        found.extend(self.tally.promotion.map(|kind| (path.clone(), kind)));
+        for field in
+            self.fields.iter().filter(|field| field.kind.is_nested() || field.tally.promotion.is_some())
+        {
+            path.push(field.key.clone());
+            field.collect_promotions(path, found);
+            path.pop();
+        }
+    }
+}
+
 impl Shape {
+    /// Returns the promotions that the table's values call for. Until they are applied, those values are misfits.
+    pub fn promotions_for_values(&self) -> Vec<Pin> {
+        let mut found = Vec::new();
+        self.root.collect_promotions(&mut Vec::new(), &mut found);
+        let promotion = |(path, kind): (Vec<String>, Kind)| {
+            let earlier = self.pin_on(&path).and_then(|pin| pin.guess.clone()).unwrap_or_default();
+            Pin { path, choice: Choice::Type(kind), guess: Some(Guess { is_promotion: true, ..earlier }) }
+        };
+        found.into_iter().map(promotion).collect()
+    }
+
     /// Returns the promotions that existing columns need to hold the `declared` types. Applying them rewrites the
     /// table.
     ///

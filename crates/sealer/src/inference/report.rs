@@ -206,8 +206,7 @@ impl Shape {
         leaves: usize,
     ) -> impl Iterator<Item = String> {
         // Version 1 of the inference algorithm (rule 1) had lower limits, and counted both causes as `refused`.
-        let may_have_been_full =
-            node.is_closed || (!self.has_newest_rule() && node.was_full_by_rule_1(leaves));
+        let may_have_been_full = node.is_closed || (self.follows_rule_1() && node.was_full_by_rule_1(leaves));
         let crowded_cause = if !path.is_empty() && node.fields.len() >= FIELDS_MAX {
             format!("the object has over {FIELDS_MAX} keys")
         } else if may_have_been_full {

@@ -141,10 +141,14 @@ impl RowBuilder {
 
     /// Declares that the next records are rebuilt from rows of the schema `source_shape`.
     pub(crate) fn rewrite_from(&mut self, source_shape: &Arc<Shape>) {
-        if self.shape.has_newest_rule() {
+        if !self.shape.follows_rule_1() {
             self.shape.root.inherit_doubles(&source_shape.root);
         }
         self.source_shape = Some(Arc::clone(source_shape));
+    }
+
+    pub(super) fn shape(&self) -> &Shape {
+        &self.shape
     }
 
     pub(crate) fn into_shape(self) -> Shape {
@@ -265,6 +269,7 @@ impl RowBuilder {
         }
 
         let unreserved_names = self.shape.unreserved_names();
+        let rule_6_from = (self.shape.rule_for(id) >= 6).then_some(self.shape.rule_6_from);
         let Shape { changes, last_id, pins, unread, repaired, framed, dry_run, root, .. } = &mut self.shape;
         let leaves = &mut self.leaves;
         let items = &mut self.items;
@@ -274,6 +279,8 @@ impl RowBuilder {
             earlier: self.source_shape.as_ref().map(|shape| &shape.root),
             appended_micros: self.appended_micros,
             has_rule_2,
+            rule_6_from,
+            awaited_name: None,
             pins,
             unreserved_names,
             last_id,

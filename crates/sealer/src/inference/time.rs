@@ -77,6 +77,16 @@ impl<'a> Time<'a> {
         Time::of_count(Number::of(value)?)
     }
 
+    /// Returns whether its date and its time of day, as they are written, are those in UTC.
+    pub(super) fn has_no_offset(&self) -> bool {
+        match &self.form {
+            Form::Text { zone, .. } => zone.is_empty(),
+            Form::Pattern { minutes, .. } => *minutes == 0,
+            Form::Day => true,
+            Form::Count(_) | Form::Quoted(_) => false,
+        }
+    }
+
     /// Reads a number as a Unix timestamp, in the unit that puts it between the years 2001 and 2099.
     pub(super) fn of_count(number: Number<'_>) -> Option<Time<'static>> {
         UNITS.iter().find_map(|(unit, power)| {

@@ -17,9 +17,10 @@ use crate::inference::pins::Pin;
 use crate::inference::time::{Form, Unit};
 use crate::values::envelope::Stamp;
 
-/// The version of the inference rule for new records. Rules 3 to 5 only add features to rule 2, so a table of any of
-/// them continues with this one.
-const RULE: u32 = 5;
+/// The version of the inference rule for new records.
+const RULE: u32 = 6;
+/// Rules 3 to 5 only add features to rule 2, so this one stands for all of them.
+const RULE_5: u32 = 5;
 const FORMAT: Format = Format { name: "table schema", key: "rule", newest: RULE };
 
 /// The maximum number of leaf columns. Those beyond `SHALLOW_LEAVES_MAX` are reserved for top-level keys, and those
@@ -51,6 +52,9 @@ pub struct Shape {
     /// pin rewrites their rows.
     #[serde(default, skip_serializing_if = "is_default")]
     rule_2_from: u64,
+    /// Likewise, the first record that follows rule 6.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) rule_6_from: u64,
     /// The schema version, which increases with each change of the columns.
     pub(super) changes: u32,
     /// The last even field id that was assigned.
@@ -176,6 +180,9 @@ pub(super) struct Tally {
     /// The type that would have accepted all misfits.
     #[serde(rename = "mend")]
     pub(super) suggested_kind: Option<Kind>,
+    /// The type to which the column has to be promoted, because it has no cell for a valid value.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) promotion: Option<Kind>,
     /// The values whose cell has a converted form, and whose original is in `_exact`.
     pub(super) conversions: u64,
     /// The values in a struct whose keys got no column, because the keys look like data, such as ids. The keys are
@@ -213,6 +220,7 @@ impl Shape {
         Shape {
             rule: RULE,
             rule_2_from: 0,
+            rule_6_from: 0,
             changes: 0,
             last_id: SYSTEM_ID_MAX,
             pins: pins.iter().filter(|pin| !pin.is_auto()).cloned().collect(),
@@ -235,8 +243,12 @@ impl Shape {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Shape, DecodeError> {
-        let shape: Shape = FORMAT.decode(bytes)?;
-        Ok(if shape.rule == 1 { shape } else { Shape { rule: RULE, ..shape } })
+        let mut shape: Shape = FORMAT.decode(bytes)?;
+        if shape.rule < RULE {
+            shape.rule = if shape.rule == 1 { 1 } else { RULE_5 };
+            shape.changes += u32::from(shape.root.rename_all_shadowing());
+        }
+        Ok(shape)
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -245,21 +257,27 @@ impl Shape {
         bytes
     }
 
-    /// Upgrades a table of rule 1 to the newest rule, starting at `record`, which must follow all its existing records.
+    /// Upgrades a table to the newest rule, starting at `record`, which must follow all its existing records.
     pub(crate) fn upgrade_rule_at(&mut self, record: u64) {
         fn close_if_full(node: &mut Node, leaves: usize) {
             node.is_closed = node.was_full_by_rule_1(leaves);
             node.fields.iter_mut().for_each(|field| close_if_full(field, leaves));
         }
-        if self.rule < RULE {
+        if self.follows_rule_1() {
             let leaves = self.root.leaves();
             close_if_full(&mut self.root, leaves);
-            self.rule = RULE;
             self.rule_2_from = record;
+        }
+        if !self.has_newest_rule() {
+            self.rule = RULE;
+            self.rule_6_from = record;
         }
     }
 
-    /// Returns false for a table that still follows rule 1.
+    pub(super) fn follows_rule_1(&self) -> bool {
+        self.rule == 1
+    }
+
     pub(crate) fn has_newest_rule(&self) -> bool {
         self.rule >= RULE
     }
@@ -272,7 +290,13 @@ impl Shape {
 
     /// Returns the version of the inference rule that applies to a record.
     pub(super) fn rule_for(&self, record: u64) -> u32 {
-        if record < self.rule_2_from { 1 } else { self.rule }
+        if record < self.rule_2_from {
+            1
+        } else if record < self.rule_6_from {
+            RULE_5
+        } else {
+            self.rule
+        }
     }
 
     /// Returns the next offset of each partition from 1 on. A partition that is missing has had no record.
@@ -378,6 +402,28 @@ impl Node {
         let is_root = self.id == 0;
         let is_full = leaves >= NESTED_LEAVES_MAX || self.fields.len() >= FIELDS_MAX_OF_RULE_1;
         self.tally.without_column() > 0 && if is_root { leaves >= LEAVES_MAX } else { is_full }
+    }
+
+    /// Gives the suffix `_1` to each field whose name is the key of another field, such as the field `version` of the key
+    /// `@version`. That name then means no column, and so never the wrong one. Returns whether there is such a field.
+    pub(super) fn rename_shadowing(&mut self) -> bool {
+        let mut is_renamed = false;
+        while let Some(index) = self.fields.iter().position(|field| {
+            field.name != field.key && self.fields.iter().any(|other| other.key == field.name)
+        }) {
+            let taken: Vec<String> = self.fields.iter().map(|field| field.name.to_lowercase()).collect();
+            let Some(Node { name, .. }) = self.fields.get_mut(index) else { break };
+            while taken.contains(&name.to_lowercase()) {
+                name.push_str("_1");
+            }
+            is_renamed = true;
+        }
+        is_renamed
+    }
+
+    fn rename_all_shadowing(&mut self) -> bool {
+        let is_renamed = self.rename_shadowing();
+        self.fields.iter_mut().fold(is_renamed, |is_renamed, field| field.rename_all_shadowing() | is_renamed)
     }
 
     /// Returns the number of leaf columns, which are those that hold values.

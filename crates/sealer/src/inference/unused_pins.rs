@@ -87,5 +87,9 @@ fn add_placeholders(parent: &mut Node, pin: &Pin, path: &[String], is_crowded: b
         *last_id += 2;
         column.fields.push(Node::new(*last_id, TEXT, TEXT.to_owned(), Kind::Text, 0));
     }
+    let is_suffixed = column.name != column.key;
     parent.fields.push(column);
+    if is_suffixed {
+        parent.rename_shadowing();
+    }
 }

@@ -483,7 +483,8 @@ fn convert_scalar(
         Some(plain) => (Json::Text(Cow::Borrowed(plain)), start + plain.len() + 2),
         None => Json::scalar_at(text, start)?,
     };
-    let (cell, _) = node.cell(&value, 0).filter(|(_, is_exact)| *is_exact)?;
+    // What only rule 6 reads is left to the general path, which knows the rule of the record.
+    let (cell, _) = node.cell(&value, 0, false).filter(|(_, is_exact)| *is_exact)?;
     builder.put(cell_index, cell);
     Some(end)
 }

@@ -13,7 +13,7 @@ use std::borrow::Cow;
 use crate::inference::cell::infer_kind;
 use crate::inference::document::is_empty_value;
 use crate::inference::kind::Kind;
-use crate::inference::names::{TEXT, is_id_key, is_labels_key, looks_like_data, new_name};
+use crate::inference::names::{TEXT, is_id_key, is_labels_key, looks_like_data, new_name, plain_name};
 use crate::inference::pins::{ITEMS, Pin};
 use crate::inference::rows::ColumnBuilder;
 use crate::inference::rows::fast_path::QuotedKey;
@@ -33,6 +33,10 @@ pub(super) struct RecordSplitter<'s> {
     pub(super) appended_micros: Option<i64>,
     /// Whether the record follows version 2 or later of the inference algorithm.
     pub(super) has_rule_2: bool,
+    /// The table's first record of rule 6, if this one follows it too.
+    pub(super) rule_6_from: Option<u64>,
+    /// The name that the next new column must leave to a later key of its object.
+    pub(super) awaited_name: Option<String>,
     pub(super) pins: &'s [Pin],
     /// The names of the table's optional system columns, which a new top-level column must avoid.
     pub(super) unreserved_names: [Option<&'static str>; 4],
@@ -105,7 +109,7 @@ impl<'s> RecordSplitter<'s> {
 
         let kind_before = node.kind;
         let had_twin = node.has_twin;
-        let cell = node.cell(&value, self.record);
+        let cell = node.cell(&value, self.record, self.rule_6_from.is_some());
         if node.kind != kind_before || node.has_twin != had_twin {
             *self.changes += 1;
         }
@@ -115,6 +119,9 @@ impl<'s> RecordSplitter<'s> {
 
         let Some((cell, is_exact)) = cell else {
             node.count_misfit(&value, self.record);
+            if let Some(rule_6_from) = self.rule_6_from {
+                node.note_promotion(&value, self.record, rule_6_from);
+            }
             return Remainder { rest: Some(value), exact: None };
         };
         if let Some(rounded) = &mut self.rounded
@@ -177,11 +184,24 @@ impl<'s> RecordSplitter<'s> {
     ) -> Remainder<'a> {
         let mut remainder = Remainder::default();
         let mut expected_index = 0;
-        for (key, value) in entries {
+        let mut entries = entries.into_iter();
+        while let Some((key, value)) = entries.next() {
             // Most records have their keys in the same order as the first record.
             let is_expected = node.fields.get(expected_index).is_some_and(|field| field.key == key);
             let index = if is_expected { Some(expected_index) } else { builder.indexes.get(&*key).copied() };
             expected_index = index.map_or(expected_index, |index| index + 1);
+            self.awaited_name = None;
+            if index.is_none()
+                && self.rule_6_from.is_some()
+                && !is_empty_value(&value)
+                && !looks_like_data(&key)
+            {
+                let name = plain_name(&key);
+                let later = entries.as_slice().iter().take(LEAVES_MAX);
+                let is_awaited =
+                    name != key && later.map(|(later_key, _)| later_key).any(|later_key| *later_key == name);
+                self.awaited_name = is_awaited.then_some(name);
+            }
             let child_remainder =
                 self.field(node, builder, index, cell_index, &Path { step: &key, parent_path }, value);
             remainder.add(child_remainder, || key.clone());
@@ -363,10 +383,12 @@ impl<'s> RecordSplitter<'s> {
         *self.changes += 1;
         *self.leaves += usize::from(!kind.is_nested());
         let unreserved_names = self.unreserved_names.into_iter().flatten().filter(|_| is_at_top);
+        let awaited_name = self.awaited_name.take();
         let taken_names = parent
             .fields
             .iter()
             .map(|field| field.name.as_str())
+            .chain(awaited_name.as_deref())
             .chain(unreserved_names.map(|name| name as &str));
         let name = if parent.kind == Kind::List {
             "element".to_owned()
@@ -389,7 +411,11 @@ impl<'s> RecordSplitter<'s> {
         if self.has_rule_2 && !is_empty_value(value) {
             node.set_inferred_double(inferred.0 == Kind::Double);
         }
+        let is_suffixed = node.name != node.key;
         parent.fields.push(node);
+        if is_suffixed {
+            parent.rename_shadowing();
+        }
 
         // Parquet does not allow empty structs, and this value might create no field: all its keys may look like
         // data, or a string may not match its parser. So create one field now.
