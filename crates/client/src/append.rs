@@ -13,7 +13,7 @@ use cli::terminal::notes::Notes;
 
 use crate::client::ApiClient;
 use crate::follow;
-use crate::load::{FileCache, Load, LoadOptions, copy_progress};
+use crate::load::{self, FileCache, Load, LoadOptions, copy_progress};
 use crate::resume_hint::resume_hint;
 use crate::sender::{self, AppendReport, report_misfits};
 
@@ -35,17 +35,19 @@ pub fn run(arguments: &AppendArguments, settings: &Settings) -> CommandResult<Ex
     runtime.block_on(client.preflight(name))?;
 
     let mut sent = AppendReport::new(name);
-    let planner = client.clone();
+    let mut planner = client.clone();
+    // A load may be planned several times.
+    planner.notes = client.notes.without_duplicates();
     let handle = runtime.handle().clone();
     let format = settings.format;
-    let prepare = move || Load::prepare(&planner, &handle, &options, &mut FileCache::default(), format);
+    let prepare = move || load::prepare(&planner, &handle, &options, &mut FileCache::default(), format);
     let prepared = runtime.block_on(streams::blocking(prepare));
     let prepared =
         prepared.map_err(|failure| if arguments.dry_run { failure } else { sent.with_progress(failure) });
     let Some(load) = prepared?.map(Arc::new) else {
         return Ok(Exit::Done);
     };
-    sent.skipped = arguments.resume.then(|| load.skipped());
+    sent.skipped = (arguments.resume || load.skipped() > 0).then(|| load.skipped());
 
     let reads_stdin = load.names().contains(&None);
     let result =
@@ -108,7 +110,7 @@ async fn send(
     if let Some(source) = &arguments.like {
         copy_progress(client, source, sent.stream, sent.records + sent.skipped.unwrap_or(0)).await?;
     }
-    if sent.records > 0 {
+    if sent.records > 0 && !load.is_checked {
         report_misfits(client, sent.stream, arguments.each.is_some()).await;
     }
     Ok(Exit::Done)

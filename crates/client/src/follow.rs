@@ -14,7 +14,7 @@ use host::{Clock, locked};
 use tokio::runtime::{Handle, Runtime};
 
 use crate::client::ApiClient;
-use crate::load::{FileCache, Listing, Load, LoadOptions, OpenFiles};
+use crate::load::{self, FileCache, Listing, Load, LoadOptions, OpenFiles, find_vanished};
 use crate::sender::{AppendReport, report_misfits, send};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(750);
@@ -47,6 +47,8 @@ struct Follower<'a> {
     /// Since when each file of the last load has been refused.
     refused_since: BTreeMap<String, Duration>,
     next_misfits_check: Duration,
+    /// Whether it has looked for the files that have left their path before its start.
+    has_searched: bool,
 }
 
 /// Fails only at the start, for wrong arguments or a rejected token. A later error is printed, and the load is retried.
@@ -66,6 +68,7 @@ pub(crate) fn run(
         sent: AppendReport::new(&stream),
         refused_since: BTreeMap::new(),
         next_misfits_check: Duration::ZERO,
+        has_searched: false,
     };
 
     let exit = run_until_stopped(runtime, Cancellation::default(), follower.follow())?;
@@ -90,19 +93,9 @@ impl Follower<'_> {
             if has_changed || polled_at >= retry_at {
                 retry_delay = if has_changed { POLL_INTERVAL } else { RETRY_DELAY_MAX.min(2 * retry_delay) };
                 loaded_digest = digest;
-                let removed = open_files.removed();
-                locked(&self.cache).removed.clone_from(&removed);
-                let result = tokio::select! {
-                    result = self.load() => result,
-                    never = keep_polling(&options, &mut open_files) => match never {},
-                };
-                match result {
+                match self.load_while_polling(&mut open_files).await {
                     Ok(Outcome::Interrupted) => {}
-                    Ok(Outcome::Sent) => {
-                        has_succeeded = true;
-                        locked(&self.cache).removed.clear();
-                        open_files.close_finished(&removed);
-                    }
+                    Ok(Outcome::Sent) => has_succeeded = true,
                     Err(failure) if !has_succeeded && is_rejection(&failure) => return Err(failure),
                     Err(failure) => {
                         self.client.notes.print_error(&failure);
@@ -119,13 +112,38 @@ impl Follower<'_> {
         }
     }
 
+    async fn load_while_polling(&mut self, open_files: &mut OpenFiles) -> CommandResult<Outcome> {
+        let options = Arc::clone(&self.options);
+        if !self.has_searched {
+            let path = [options.stream.as_str(), "sources"];
+            let report = tokio::select! {
+                report = self.client.get(&path) => report?,
+                never = keep_polling(&options, open_files) => match never {},
+            };
+            open_files.adopt(find_vanished(report, &options));
+            self.has_searched = true;
+        }
+
+        let removed = open_files.removed();
+        locked(&self.cache).removed.clone_from(&removed);
+        let outcome = tokio::select! {
+            result = self.load() => result?,
+            never = keep_polling(&options, open_files) => match never {},
+        };
+        if matches!(outcome, Outcome::Sent) {
+            locked(&self.cache).removed.clear();
+            open_files.close_finished(&removed);
+        }
+        Ok(outcome)
+    }
+
     async fn load(&mut self) -> CommandResult<Outcome> {
         let planner = self.client.clone();
         let options = Arc::clone(&self.options);
         let cache = Arc::clone(&self.cache);
         let runtime = Handle::current();
         let prepare =
-            move || Load::prepare(&planner, &runtime, &options, &mut locked(&cache), OutputFormat::Table);
+            move || load::prepare(&planner, &runtime, &options, &mut locked(&cache), OutputFormat::Table);
         let Some(load) = streams::blocking(prepare).await?.map(Arc::new) else { return Ok(Outcome::Sent) };
 
         let records_before = self.sent.records;

@@ -21,13 +21,15 @@ pub(crate) fn resume_hint(mut words: Vec<OsString>, server: &Url, reads_stdin: b
     if !has("--server") && server.as_str().trim_end_matches('/') != DEFAULT_SERVER {
         added.extend(["--server".into(), server.as_str().into()]);
     }
-    if !has("--resume") {
-        added.push("--resume".into());
-    }
+    // The stream knows the files now, so that this would send them from their start.
+    let again = words.iter().take(options_end).position(|word| word == "--again");
     words.splice(options_end..options_end, added);
+    if let Some(position) = again {
+        words.remove(position);
+    }
     let command = words.iter().map(shell_word).collect::<Vec<_>>().join(" ");
     if command.len() > COMMAND_BYTES_MAX {
-        "to continue, run the same command with --resume".to_owned()
+        format!("to continue, run the same command{}", if again.is_some() { " without --again" } else { "" })
     } else if reads_stdin {
         format!("to continue, run this with the same file as stdin: {command}")
     } else {
@@ -44,10 +46,10 @@ mod tests {
     }
 
     #[test]
-    fn the_option_is_added_once_and_before_the_end_of_options() {
+    fn only_options_are_added_and_removed() {
         assert_eq!(
-            hint(&["loghold", "append", "s", "--", "--resume", "a b"], DEFAULT_SERVER),
-            "to continue, run: loghold append s --resume -- --resume 'a b'"
+            hint(&["loghold", "append", "--again", "s", "--", "--again", "a b"], DEFAULT_SERVER),
+            "to continue, run: loghold append s -- --again 'a b'"
         );
         assert_eq!(
             hint(&["loghold", "append", "--resume", "s", "a"], "http://db:1"),
@@ -55,7 +57,7 @@ mod tests {
         );
         assert_eq!(
             hint(&["loghold", "append", "s", "a", "--server=db:1"], "http://db:1"),
-            "to continue, run: loghold append s a --server=db:1 --resume"
+            "to continue, run: loghold append s a --server=db:1"
         );
     }
 }

@@ -35,7 +35,7 @@ pub(crate) struct AppendReport<'a> {
     /// The ids of the first and the last record. Records of other producers may lie between them.
     first: Option<u64>,
     last: Option<u64>,
-    /// With `--resume`, the records that the stream already had.
+    /// The records that the stream already had. Without `--resume`, it is left out if there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) skipped: Option<u64>,
     /// With `--resume`, the files whose end is left for a later run.
@@ -125,6 +125,7 @@ async fn send_batches(
 ) -> CommandResult<()> {
     let bytes_total = load.bytes();
     let names = load.names();
+    let query: &[_] = if load.options.is_table_only { &[("table_only", "true")] } else { &[] };
     let mut meter = ProgressMeter::new(&client.notes, "appended").with_bar(bytes_total);
 
     // The random prefix of this run's idempotency keys.
@@ -140,8 +141,9 @@ async fn send_batches(
         let key = format!("{run_id}-{batch_number}");
         let body = Bytes::from(batch.frames);
         let request = || {
-            let request =
-                client.stream_request(Method::POST, &[sent.stream, "records"], &[]).timeout(RESPONSE_TIMEOUT);
+            let request = client
+                .stream_request(Method::POST, &[sent.stream, "records"], query)
+                .timeout(RESPONSE_TIMEOUT);
             let request =
                 request.header(CONTENT_TYPE, FRAMES).header("idempotency-key", &key).body(body.clone());
             if batch.parts.is_empty() {
@@ -161,7 +163,9 @@ async fn send_batches(
 
         sent.records += records;
         // The server skips the records that another load of the same file has appended meanwhile.
-        sent.skipped = sent.skipped.map(|skipped| skipped + batch.records.saturating_sub(records));
+        if records < batch.records {
+            *sent.skipped.get_or_insert(0) += batch.records - records;
+        }
         sent.first = sent.first.or(first);
         sent.last = first.map(|first| (first + records).saturating_sub(1)).or(sent.last);
         meter.show(batch.input_bytes, bytes_total, || format!(", {}", counted(sent.records, "record")));

@@ -105,7 +105,8 @@ impl Tail<'_> {
     fn note_no_records(&self, rows: Option<u64>) {
         let table = rows.map(|rows| format!("; the table has {} for `loghold query`", counted(rows, "row")));
         self.client.notes.note(&format!(
-            "the log has no record to show, because an erasure or log retention removed the latest records{}",
+            "the log has no record to show, because the latest records are only for the table, or an erasure or log \
+             retention removed them{}",
             table.unwrap_or_default()
         ));
     }

@@ -52,6 +52,17 @@ impl IdSet {
         self.0.iter()
     }
 
+    /// Returns the maximal ranges of consecutive ids, in order.
+    pub(crate) fn runs(&self) -> impl Iterator<Item = Range<u64>> {
+        let mut passed = 0;
+        std::iter::from_fn(move || {
+            let start = self.nth(passed)?;
+            let end = self.first_absent(start);
+            passed += end - start;
+            Some(start..end)
+        })
+    }
+
     pub(crate) fn count_in(&self, ids: Range<u64>) -> u64 {
         let before = |end: u64| end.checked_sub(1).map_or(0, |last| self.0.rank(last));
         before(ids.end).saturating_sub(before(ids.start))

@@ -62,7 +62,7 @@ pub use error::{
     AmbiguousId, Completion, Damage, Error, Limit, MessageWithSource, NoStream, NotOwner, Superseded,
     Unconsumed, WrongLog,
 };
-pub use log::append::{Append, Appended, BodyFormat, RECORDS_MAX};
+pub use log::append::{Append, Appended, BodyFormat, RECORDS_MAX, TABLE_ONLY};
 pub use log::group_offsets::GroupOffsets;
 pub use log::index_entry::{IndexEntry, PARTITIONS_MAX};
 pub use log::leader_epochs::LeaderEpochs;
@@ -99,7 +99,7 @@ pub use write::consumers::{
 pub use write::declare::{DeclareColumns, DeclareSchema, WidenColumn};
 pub use write::definitions::EditDefinitions;
 pub use write::log::{DeleteRecords, OverrideLogRetention};
-pub use write::sources::{FileLabel, LabelSources, LabelUpdate, ListSources, SourceList};
+pub use write::sources::{FileLabel, LabelSources, LabelUpdate, ListSources, Source, SourceList};
 pub use write::streams::{Create, Remove, RemoveById, UpdateSettings};
 pub use write::tables::{AcceptLoss, CancelPins, EnsureSchema, Erase, IndexChunk, PurgeLog, Resume};
 pub use write::{Backoff, Change, Preconditions, Target, WritePermit};

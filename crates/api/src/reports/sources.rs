@@ -3,10 +3,10 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use rtrans::SourceKey;
+use rtrans::{SourceKey, TransId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use streams::{FileLabel, LabelUpdate, LoadMode, SourceList, SourcePart};
+use streams::{FileLabel, LabelUpdate, LoadMode, Source, SourceList, SourcePart};
 
 pub const SOURCES_HEADER: &str = "loghold-sources";
 
@@ -30,6 +30,9 @@ pub struct SourcesReport {
     pub is_incomplete: bool,
     /// Whether a recovery has lost the progress of loads, so that none may resume until `load-progress` is reset.
     pub is_progress_lost: bool,
+    /// The consumers that would get the records of a load. A token without the scope `read` gets empty names.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub consumers: Vec<String>,
 }
 
 /// The load progress of one file.
@@ -41,6 +44,9 @@ pub struct SourceReport {
     pub records: u64,
     /// Whether the stream may have lost some of them.
     pub is_doubtful: bool,
+    /// The id of the last of them, if that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_record: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub label: Option<Label>,
 }
@@ -90,17 +96,20 @@ impl SourcesReport {
 
 impl From<SourceList> for SourcesReport {
     fn from(list: SourceList) -> SourcesReport {
-        let sources = list.sources.into_iter().map(|(key, progress, label)| SourceReport {
-            key: encode_key(&key),
-            records: progress.records,
-            is_doubtful: progress.is_doubtful,
-            label: label.map(|label| Label::new(label.path, &label.state)),
-        });
+        let sources =
+            list.sources.into_iter().map(|Source { key, progress, last_record, label }| SourceReport {
+                last_record: last_record.map(TransId::get),
+                key: encode_key(&key),
+                records: progress.records,
+                is_doubtful: progress.is_doubtful,
+                label: label.map(|label| Label::new(label.path, &label.state)),
+            });
         SourcesReport {
             sources: sources.collect(),
             has_labels: true,
             is_incomplete: list.is_incomplete,
             is_progress_lost: list.is_progress_lost,
+            consumers: list.consumers,
         }
     }
 }

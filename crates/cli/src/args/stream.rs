@@ -25,20 +25,21 @@ The input is JSON (an object, an array, JSON Lines or pretty-printed values), CS
 optionally compressed with gzip or zstd. A file may also be Parquet, in which case new columns get its types. \
 The first append creates the stream and its table.
 
-Files are validated first, so nothing is appended if one has an error. Records from a pipe are appended as \
-they arrive, and an error reports how many were appended. A header finds existing columns as SQL does, and \
-key=value directories become columns.
+Files are validated first, so nothing is appended if one has an error, or a value that does not fit its column. \
+Records from a pipe are appended as they arrive, and an error reports how many were appended. A header finds \
+existing columns as SQL does, and key=value directories become columns.
 
-A directory is read recursively in name order, skipping hidden files, READMEs, checksums and markers such as \
-_SUCCESS. Without --resume, loading a file again appends its records again. With it, the command is safe to \
-run by cron: it sends only new records, also of files that grow, rotate or get compressed. It refuses an \
-invalid, edited or doubtful file by name, and loads the others. --follow does the same until it is stopped.
+A file is loaded once: the same command again sends only new files and new records. A file whose records the \
+stream may have already, such as a copy or a second export, is refused by name, and the others are loaded. A \
+directory is read recursively in name order, skipping hidden files, READMEs, checksums and markers such as \
+_SUCCESS. With --resume, files may still grow, rotate or get compressed, as for a command that cron runs. \
+--follow does the same until it is stopped.
 
 Examples:
   loghold append clicks clicks.json.gz
   loghold append orders orders.csv
   loghold append orders export.txt --delimiter ';' --encoding windows-1251 --dry-run
-  loghold append events history/ --resume --complete --strict
+  loghold append events history/ --table-only
   loghold append logs /var/log/nginx --follow --parse --filename file
   tail -F app.log | loghold append app --format lines";
 
@@ -236,7 +237,10 @@ pub struct AppendArguments {
     /// Add each record's file name, as given, to this column
     #[arg(long, value_name = "COLUMN")]
     pub filename: Option<String>,
-    /// Skip the records of these files that the stream already has
+    /// Send all records of the files, also those that the stream already has
+    #[arg(long, conflicts_with_all = ["resume", "follow", "as_known"])]
+    pub again: bool,
+    /// The files may still be written: a last record without its line break waits, and an invalid file stops no other
     #[arg(long)]
     pub resume: bool,
     /// Keep running, and append the lines that the files get, and new files; implies --resume
@@ -245,15 +249,21 @@ pub struct AppendArguments {
     /// With --resume, the files are finished, so a last record without its line break does not wait
     #[arg(long)]
     pub complete: bool,
-    /// With --resume, take an edited or doubtful file for the known one, and skip as many records as that had
-    #[arg(long, requires = "resume")]
+    /// Take a refused file for the known one, and skip as many records as that had
+    #[arg(long)]
     pub as_known: bool,
     /// Print the files, the columns and the values that would not fit, and change nothing
     #[arg(long)]
     pub dry_run: bool,
-    /// Send nothing if a value would not fit its column, refuse a file with renamed columns, and fail if a record waits
+    /// Load files with values that do not fit their columns, with other columns than the table's, or with a cut last row
+    #[arg(long, conflicts_with = "strict")]
+    pub lenient: bool,
+    /// Check a pipe like a file, and also refuse JSON whose keys look renamed
     #[arg(long)]
     pub strict: bool,
+    /// Store the records in the table, and give them to no consumer, as for history
+    #[arg(long)]
+    pub table_only: bool,
     /// Retry timeout: fail if the server is unreachable or busy for this long
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
     pub patience: Duration,
@@ -267,7 +277,7 @@ pub struct AppendArguments {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Text and CSV")]
 pub struct TextArguments {
-    /// The encoding, such as windows-1251 or shift_jis [default: UTF-8 or UTF-16; for CSV also Windows-1252]
+    /// The encoding, such as windows-1251 or shift_jis [default: that of the byte order mark, or UTF-8]
     #[arg(long, value_name = "NAME")]
     #[expect(clippy::doc_markdown, reason = "this is the help")]
     pub encoding: Option<intake::Charset>,
@@ -291,7 +301,9 @@ pub struct TextArguments {
     /// The character between cells, such as ';', tab or '\x01' [default: detected]
     #[arg(long, value_name = "CHAR", value_parser = parse_delimiter)]
     pub delimiter: Option<u8>,
-    /// The character before a quote within a quoted cell, such as Spark's '\' [default: another quote]
+    /// The character before a quote within a quoted cell, such as Spark's '\'; that also decodes dumps of PostgreSQL and
+    /// ClickHouse [default: another quote]
+    #[expect(clippy::doc_markdown, reason = "this is the help")]
     #[arg(long, value_name = "CHAR", value_parser = parse_character)]
     pub escape: Option<u8>,
 }

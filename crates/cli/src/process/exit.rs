@@ -86,7 +86,7 @@ pub enum Cause {
     InvalidToken,
     /// A log has reached its size limit.
     SizeLimit,
-    /// An input has a JSON syntax error.
+    /// An input has a JSON syntax error, or bytes that are invalid in its encoding.
     InvalidJson,
     /// An input file lacks its end, as it does while it is being written.
     UnfinishedFile,

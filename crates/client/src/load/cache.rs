@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use host::Clock;
 
-use crate::load::input::{FileId, Input, ReadState};
+use crate::load::file_id::FileId;
+use crate::load::input::{Input, ReadState};
 use crate::load::matching::Match;
 use crate::load::open_files::RemovedFile;
-use crate::load::progress::Step;
+use crate::load::step::Step;
 use crate::load::text::TextColumn;
 
 /// A file that cannot be loaded is read again after so many times the time that it took. So it hardly delays the others.
@@ -35,6 +36,8 @@ pub(crate) struct FileCache {
     /// Whether the table had no values when this process began, and how many records the process has sent.
     has_created_table: bool,
     pub(crate) sent_records: u64,
+    /// Whether a load of this process has seen the files. Those that vanish later were open, and are read to their end.
+    pub(super) has_seen_files: bool,
     /// The files that have left their directories, for the next load.
     pub(crate) removed: Vec<RemovedFile>,
 }
@@ -74,7 +77,7 @@ impl FileCache {
 
     /// Delays the next attempt, if the file's `step` neither sends nor skips it.
     pub(super) fn back_off(&mut self, input: &Input, matched: Option<&Match>, step: &Step) {
-        if let (Some(id), Step::Wait | Step::Doubtful { .. } | Step::Invalid(_)) = (input.file_id(), step) {
+        if let (Some(id), Step::Wait | Step::Doubtful(..) | Step::Invalid(_)) = (input.file_id(), step) {
             let until = Clock::system().monotonic() + BACKOFF_FACTOR * input.read_time;
             let matched = matched.map(std::mem::discriminant);
             self.backoffs.insert(id, Backoff { step: step.clone(), matched, until, bytes: input.bytes() });

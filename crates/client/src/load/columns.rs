@@ -1,6 +1,7 @@
 //! Reads the input of one `append` for the table that exists: finds the columns of each header, and declares the new ones
 //! before their records are sent. Its requests block, and must not be made on the runtime's thread.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ use tokio::runtime::Handle;
 
 use crate::client::{ApiClient, RESPONSE_TIMEOUT};
 use crate::dependents::warn_of_affected;
-use crate::load::input::{Input, record_bytes_max};
+use crate::load::input::{CsvGroup, Input, record_bytes_max};
 use crate::load::options::{LoadOptions, TEXT};
 use crate::load::path_values::{Additions, PathValue, name_conflict};
 use crate::parquet::{ParquetLoad, conflict_notes, listed};
@@ -42,6 +43,8 @@ pub(super) struct Columns {
     is_comparison_required: bool,
     has_comparison_failed: bool,
     pub(super) plan: ColumnPlan,
+    /// Whether each value of the Parquet files has a column of its own type.
+    pub(super) parquet_fits: bool,
     /// The columns that each distinct header has found.
     headers: HashMap<Vec<String>, Vec<ColumnType>>,
     /// The paths of those that the table lacks.
@@ -52,16 +55,13 @@ pub(super) struct Columns {
     path_notes: BTreeSet<String>,
 }
 
-/// Identifies the CSV files that have one header.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct CsvGroup(usize);
-
 #[derive(Debug)]
 struct Group {
     first_file: String,
     types: ColumnTypes,
     /// The notes that were printed. `None` until the columns are planned.
     printed: Option<Vec<String>>,
+    representatives: OnceCell<Option<Vec<Vec<u8>>>>,
 }
 
 impl Columns {
@@ -69,9 +69,11 @@ impl Columns {
         client: &ApiClient,
         runtime: &Handle,
         options: &LoadOptions,
-        has_parquet: bool,
+        inputs: &[&Input],
     ) -> Columns {
-        let is_required = has_parquet || options.needs_trial();
+        let files = || inputs.iter().filter_map(|input| input.file.as_ref());
+        let has_trial = options.needs_trial() && files().next().is_some();
+        let is_required = has_trial || files().any(|file| file.is_parquet);
         let mut client = client.clone();
         if !is_required {
             client.retry_timeout = client.retry_timeout.min(OPTIONAL_TIMEOUT);
@@ -82,9 +84,10 @@ impl Columns {
             runtime: runtime.clone(),
             is_required,
             has_failed: false,
-            is_comparison_required: options.needs_trial() || options.parse.is_some(),
+            is_comparison_required: has_trial || options.parse.is_some(),
             has_comparison_failed: false,
             plan: ColumnPlan::default(),
+            parquet_fits: false,
             headers: HashMap::new(),
             absent: BTreeSet::new(),
             groups: Vec::new(),
@@ -186,7 +189,12 @@ impl Columns {
             .iter_mut()
             .position(|group| group.printed.is_none() && group.types.merge(&types, &file));
         Ok(Some(CsvGroup(merged.unwrap_or_else(|| {
-            self.groups.push(Group { first_file: file, types, printed: None });
+            self.groups.push(Group {
+                first_file: file,
+                types,
+                printed: None,
+                representatives: OnceCell::new(),
+            });
             self.groups.len() - 1
         }))))
     }
@@ -246,7 +254,12 @@ impl Columns {
             }
             self.plan.want(column.clone(), column.kind.is_some());
         }
-        for note in conflict_notes(&wanted, &self.plan) {
+        let conflicts = conflict_notes(&wanted, &self.plan);
+        let is_declared = |column: &ColumnType| self.plan.get(&column.path).is_some();
+        self.parquet_fits = conflicts.is_empty()
+            && wanted.iter().all(is_declared)
+            && parquet.is_some_and(ParquetLoad::fits_own_types);
+        for note in conflicts {
             notes.note(&note);
         }
 
@@ -318,17 +331,16 @@ impl Columns {
         Ok(())
     }
 
-    /// Returns the table's schema for the columns that were looked up, and for these top-level `keys`. `None` if the server
-    /// is too old.
-    pub(super) fn schema(&self, keys: impl Iterator<Item = String>) -> CommandResult<Option<Shape>> {
+    /// Returns the table's schema for the columns that were looked up, and for these top-level `keys`.
+    pub(super) fn schema(&self, keys: impl Iterator<Item = String>) -> CommandResult<Shape> {
         let mut paths: BTreeSet<String> = keys.map(|key| Pin::path_of_key(&key)).collect();
         paths.extend(self.plan.paths().cloned());
         let paths = [TEXT.to_owned()].into_iter().chain(paths).take(DECLARED_COLUMNS_MAX);
         let columns = paths.map(|path| ColumnType::new(path, None)).collect();
         let response =
             self.request(&ColumnsRequest { columns, mode: ColumnsMode::Schema, earlier: Vec::new() })?;
-        let schema = response.schema.map(serde_json::from_value).transpose();
-        schema.map_err(|error| self.client.unexpected_response(&error.to_string()))
+        serde_json::from_value(response.schema.unwrap_or_default())
+            .map_err(|error| self.client.unexpected_response(&error.to_string()))
     }
 
     /// Begins anew for a pipe, whose turn has come. The records of earlier inputs have made columns.
@@ -356,6 +368,12 @@ impl Columns {
     /// Returns the types for the second pass over CSV.
     pub(super) fn csv_types(&self, group: Option<CsvGroup>) -> ColumnTypes {
         group.and_then(|group| self.groups.get(group.0)).map_or_default(|group| group.types.clone())
+    }
+
+    /// Returns records that fit the table only if all those of a group do.
+    pub(super) fn representatives(&self, group: CsvGroup) -> Option<&[Vec<u8>]> {
+        let group = self.groups.get(group.0)?;
+        group.representatives.get_or_init(|| group.types.representatives()).as_deref()
     }
 
     /// Prints the notes that arose in a pipe after its first bytes were judged. `types` has seen the whole pipe.

@@ -12,7 +12,7 @@ use crate::load::columns::Columns;
 use crate::load::files::list_names;
 use crate::load::header::{Header, HeaderKind};
 use crate::load::input::Input;
-use crate::load::options::{LoadOptions, TEXT};
+use crate::load::options::{LoadOptions, Strictness, TEXT};
 use crate::load::text::TextColumn;
 use crate::parquet::listed;
 
@@ -58,7 +58,7 @@ struct Difference {
 }
 
 impl Comparer {
-    /// Notes the difference. With `--strict`, fails for one that looks like a renaming, or like a file for another table.
+    /// Notes the difference. A strict load fails for one that looks like a renaming, or like a file for another table.
     pub(super) fn compare(
         &mut self,
         columns: &mut Columns,
@@ -87,7 +87,10 @@ impl Comparer {
         }
 
         let difference = self.difference(lookup, header, &paths);
-        if options.is_strict && (difference.shares_none || difference.looks_renamed) {
+        // The keys of JSON differ from event to event.
+        let has_own_columns = input.file.is_some() && header.kind != HeaderKind::Records;
+        let is_strict = options.strictness == Strictness::All || (options.is_strict() && has_own_columns);
+        if is_strict && (difference.shares_none || difference.looks_renamed) {
             return Err(difference.refusal(input, header, options));
         }
         // The first lines of a log that is followed say little about the keys of the next ones.
@@ -187,14 +190,13 @@ impl Difference {
     fn refusal(&self, input: &Input, header: &Header, options: &LoadOptions) -> CommandError {
         let guess = if self.shares_none { "" } else { ", which looks like a renaming" };
         let fix = match (header.kind, self.shares_none) {
-            (HeaderKind::Csv, true) => "; if it has no header, add --columns NAMES",
-            (HeaderKind::Csv, false) => "; to keep the table's names, add --header --columns NAMES",
+            (HeaderKind::Csv, true) => "if it has no header, add --columns NAMES; ",
+            (HeaderKind::Csv, false) => "to keep the table's names, add --header --columns NAMES; ",
             _ => "",
         };
         CommandError::usage(format!("{} {}{guess}", input.name(), self.describe())).hint(format!(
-            "to load it as it is, run `loghold append {}{}` with the same other options, but without --strict{fix}",
-            if options.resumes() { "--resume " } else { "" },
-            options.arguments_for(&input.path)
+            "{fix}to load it as it is, run `{}` with the same other options",
+            options.command_with("--lenient", &input.path)
         ))
     }
 }

@@ -13,7 +13,7 @@ use cli::terminal::notes::Notes;
 use host::if_exists;
 use quantity::counted;
 
-use crate::load::input::{FileId, stamp_of};
+use crate::load::file_id::{FileId, stamp_of};
 use crate::load::options::LoadOptions;
 use crate::load::rotation::{is_rotated_name, plain_name};
 use crate::load::table_formats::Table;
@@ -105,6 +105,7 @@ impl Listing {
                         .extend(path.parent().filter(|_| is_named_parquet(path)).map(Path::to_owned));
                     if options.follows {
                         listing.add_rotated(path, options);
+                        listing.add_rotated_targets(path, options);
                     }
                     listing.add(path.clone(), false, Some(&metadata));
                 }
@@ -151,7 +152,7 @@ impl Listing {
         let is_empty =
             |dir: &&PathBuf| dir.is_dir() && !self.files.iter().any(|file| file.path.starts_with(dir));
         match options.paths.iter().filter(|path| path.as_os_str() != "-").find(is_empty) {
-            Some(dir) if !options.resumes() => {
+            Some(dir) if !options.resumes => {
                 Err(CommandError::usage(format!("the directory {} has no files to append", dir.display())))
             }
             _ => Ok(()),
@@ -174,24 +175,24 @@ impl Listing {
     }
 
     fn add_directory(&mut self, dir: &Path, options: &LoadOptions) -> CommandResult<()> {
-        match Table::around(dir).map_or_else(|| self.walk(dir), |table| Err(table.error())) {
+        match Table::around(dir).map_or_else(|| self.walk(dir, options), |table| Err(table.error())) {
             Err(failure) if options.follows => self.add_failure(dir, failure),
             result => result?,
         }
         Ok(())
     }
 
-    fn walk(&mut self, dir: &Path) -> CommandResult<()> {
+    fn walk(&mut self, dir: &Path, options: &LoadOptions) -> CommandResult<()> {
         for (name, entry) in sorted_entries(dir).map_err(|error| read_error(dir, &error))? {
             let path = entry.path();
-            if let Err(failure) = self.add_entry(&name, &entry) {
+            if let Err(failure) = self.add_entry(&name, &entry, options) {
                 self.add_failure(&path, failure);
             }
         }
         Ok(())
     }
 
-    fn add_entry(&mut self, name: &OsStr, entry: &DirEntry) -> CommandResult<()> {
+    fn add_entry(&mut self, name: &OsStr, entry: &DirEntry, options: &LoadOptions) -> CommandResult<()> {
         let path = entry.path();
         let read_error = |error| read_error(&entry.path(), &error);
         if is_auxiliary(name) {
@@ -200,17 +201,29 @@ impl Listing {
             if let Some(table) = Table::at(&path) {
                 return Err(table.error());
             }
-            self.walk(&path)?;
+            self.walk(&path, options)?;
         } else if !describes_data(name)
             && let Some(metadata) =
                 if_exists(target_metadata(entry)).map_err(read_error)?.filter(Metadata::is_file)
         {
+            if options.follows && entry.file_type().is_ok_and(|kind| kind.is_symlink()) {
+                self.add_rotated_targets(&path, options);
+            }
             self.add(path, true, Some(&metadata));
         } else {
             // A link to a directory could form a cycle, a named pipe could block for ever, and a file may have vanished.
             self.skipped.push(path.display().to_string());
         }
         Ok(())
+    }
+
+    /// The file behind a link rotates in its own directory, as those of Kubernetes do.
+    fn add_rotated_targets(&mut self, link: &Path, options: &LoadOptions) {
+        if link.is_symlink()
+            && let Ok(target) = link.canonicalize()
+        {
+            self.add_rotated(&target, options);
+        }
     }
 
     /// Adds the files that rotation has made of one that the arguments name, because they may have its last lines.
@@ -234,7 +247,7 @@ pub(super) fn is_named_parquet(path: &Path) -> bool {
 }
 
 #[expect(clippy::disallowed_methods, reason = "the user's own directory is no part of the server's disk")]
-fn sorted_entries(dir: &Path) -> io::Result<Vec<(OsString, DirEntry)>> {
+pub(super) fn sorted_entries(dir: &Path) -> io::Result<Vec<(OsString, DirEntry)>> {
     let entries = std::fs::read_dir(dir)?.map(|entry| entry.map(|entry| (entry.file_name(), entry)));
     let mut entries = entries.collect::<io::Result<Vec<_>>>()?;
     entries.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));

@@ -2,10 +2,23 @@
 
 use std::fs::File;
 use std::io::{self, Read};
+use std::time::Duration;
 
 use crate::load::blocks::{BLOCK_BYTES, SeenBytes};
-use crate::load::identity::{Content, ContentHasher, HashState, Prefix};
+use crate::load::identity::{Content, ContentHasher, HashState, Inode, Prefix};
 use crate::load::known::KnownFiles;
+
+/// All that tells which file a hashed one is.
+#[derive(Clone, Debug)]
+pub(super) struct Fingerprint {
+    /// Its path as a label has it. Empty for stdin.
+    pub(super) path: String,
+    pub(super) inode: Inode,
+    pub(super) changed_at: Duration,
+    pub(super) content: Content,
+    /// The contents of known files with which it begins, or which it has.
+    pub(super) prefixes: Vec<Prefix>,
+}
 
 #[derive(Clone, Debug)]
 pub(super) struct HashedFile {
@@ -14,6 +27,12 @@ pub(super) struct HashedFile {
     pub(super) content: Content,
     /// The contents of known files with which it began.
     prefixes: Vec<Prefix>,
+}
+
+impl Fingerprint {
+    pub(super) fn prefix_for(&self, content: &Content) -> Option<&Prefix> {
+        self.prefixes.iter().find(|prefix| prefix.content == *content)
+    }
 }
 
 impl HashedFile {

@@ -103,6 +103,14 @@ impl KeyCounter {
         position
     }
 
+    pub(super) fn keys(&self) -> impl Iterator<Item = &Vec<u8>> {
+        self.counts.iter().map(|(key, _)| key)
+    }
+
+    pub(super) fn has_only_text(&self) -> bool {
+        self.text_lines == self.records
+    }
+
     pub(super) fn finish(self) -> Header {
         let counts =
             self.counts.iter().filter_map(|(key, count)| Some((serde_json::from_slice(key).ok()?, *count)));

@@ -8,9 +8,12 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
-use intake::{BatchPath, Compression, Format};
+use cli::process::input::open;
+use intake::{BatchPath, Compression, FieldSplitter, Format};
 use rtrans::SourceKey;
 use xxhash_rust::xxh3::xxh3_64;
+
+use crate::load::cells::{Cells, RowSamples};
 
 /// How many of a file's first bytes select the known files that it may have grown from.
 const HEAD_BYTES: u64 = 1024;
@@ -30,8 +33,12 @@ const START_LENGTHS: [u64; 4] = [1, 4, 16, 64];
 /// Each beginning of a record is hashed anew.
 const BEGINNINGS_MAX: usize = 2000;
 
-/// The size limit of an encoded [`FileState`].
-pub(super) const STATE_BYTES_MAX: usize = size_of::<SourceKey>() + (3 + SAMPLES_MAX) * size_of::<u64>();
+/// The end of an encoded [`FileState`]: the layout, the time, the lengths of two rows, and a byte that makes the size odd.
+const TRAILER_BYTES: usize = 15;
+
+/// The size limit of an encoded [`FileState`] without its rows.
+pub(super) const STATE_BYTES_MAX: usize =
+    size_of::<SourceKey>() + (3 + SAMPLES_MAX) * size_of::<u64>() + TRAILER_BYTES;
 
 /// The decompressed bytes of a file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,8 +80,12 @@ pub(super) struct FileState {
     pub(super) starts: Starts,
     /// The hashes of some records that occur only once.
     pub(super) samples: Vec<u64>,
-    /// Where the file was, if its last record waits.
+    /// Where the file was, if it is followed or its last record waits.
     pub(super) directory: Option<Directory>,
+    /// Empty in a label of version 0.1.7 or earlier, like the time.
+    pub(super) rows: RowSamples,
+    /// When the label was stored, in milliseconds since the Unix epoch.
+    pub(super) labelled_ms: u64,
 }
 
 /// A digest of the [`Inode`] of a file's directory. It tells a file that has vanished from one on another host.
@@ -99,6 +110,11 @@ pub(super) struct RecordHasher {
     lowest: BTreeMap<u64, bool>,
     /// No higher hash is among them.
     threshold: Option<u64>,
+    /// The record with the lowest hash, and the last one.
+    lowest_record: Vec<u8>,
+    last_record: Vec<u8>,
+    /// [`RowSamples::layout`], which the caller sets.
+    pub(super) layout: u32,
 }
 
 /// A beginning of a file, or all of it.
@@ -220,10 +236,22 @@ impl FileState {
         if let Some(Directory(digest)) = self.directory {
             bytes.extend(digest.to_le_bytes());
         }
+
+        let RowSamples { layout, inner, last } = &self.rows;
+        bytes.extend(inner.0.iter().chain(&last.0).chain([layout]).flat_map(|number| number.to_le_bytes()));
+        bytes.extend(self.labelled_ms.to_le_bytes());
+        bytes.extend(
+            [inner.0.len(), last.0.len(), 0].map(|count| u8::try_from(count).expect("few cells are stored")),
+        );
         bytes
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Option<FileState> {
+        let (bytes, rows, labelled_ms) = if bytes.len().is_multiple_of(2) {
+            (bytes, RowSamples::default(), 0)
+        } else {
+            split_trailer(bytes)?
+        };
         let (key, numbers) = bytes.split_first_chunk()?;
         let (numbers, directory) = numbers.as_chunks();
         let mut numbers = numbers.iter().copied().map(u64::from_le_bytes);
@@ -234,13 +262,44 @@ impl FileState {
             starts: Starts(numbers.next()?),
             samples: numbers.collect(),
             directory: directory.first_chunk().map(|digest| Directory(u32::from_le_bytes(*digest))),
+            rows,
+            labelled_ms,
         })
+    }
+
+    /// Returns whether this is the state of a file that is gone, and that no load needs to look for.
+    pub(super) fn is_closed(&self) -> bool {
+        self.directory == Some(Directory::CLOSED)
+    }
+}
+
+fn split_trailer(bytes: &[u8]) -> Option<(&[u8], RowSamples, u64)> {
+    let (bytes, &[inner_len, last_len, _]) = bytes.split_last_chunk()?;
+    let (bytes, labelled_ms) = bytes.split_last_chunk()?;
+    let (bytes, layout) = bytes.split_last_chunk()?;
+    let split_cells = |bytes: &'_ [u8], count: u8| {
+        let start = bytes.len().checked_sub(usize::from(count) * size_of::<u32>())?;
+        Some((
+            start,
+            Cells(bytes.split_at(start).1.as_chunks().0.iter().copied().map(u32::from_le_bytes).collect()),
+        ))
+    };
+    let (end, last) = split_cells(bytes, last_len)?;
+    let (end, inner) = split_cells(bytes.split_at(end).0, inner_len)?;
+    let rows = RowSamples { layout: u32::from_le_bytes(*layout), inner, last };
+    Some((bytes.split_at(end).0, rows, u64::from_le_bytes(*labelled_ms)))
+}
+
+impl Starts {
+    /// Returns the digests of the first record and of the first four.
+    pub(super) fn of_first_records(self) -> u64 {
+        self.0 & u64::from(u32::MAX)
     }
 }
 
 impl Directory {
-    /// Stands for the directory once a load has reported that the file is gone.
-    pub(super) const REPORTED: Directory = Directory(0);
+    /// Stands for the directory once a load has seen that the file is gone.
+    pub(super) const CLOSED: Directory = Directory(0);
 
     /// Returns the directory that has a label's `path` on this host.
     pub(super) fn of(path: &str) -> Option<Directory> {
@@ -272,7 +331,11 @@ impl RecordHasher {
         if let Some(index) = START_LENGTHS.iter().position(|length| *length == self.records) {
             self.starts.0 |= (self.digest & 0xffff) << (16 * index);
         }
+        record.clone_into(&mut self.last_record);
         if self.threshold.is_none_or(|threshold| hash < threshold) {
+            if self.lowest.first_key_value().is_none_or(|(lowest, _)| hash < *lowest) {
+                record.clone_into(&mut self.lowest_record);
+            }
             self.lowest.entry(hash).and_modify(|is_repeated| *is_repeated = true).or_default();
             if self.lowest.len() > SAMPLE_CANDIDATES_MAX {
                 self.threshold = self.lowest.pop_last().map(|(highest, _)| highest);
@@ -307,6 +370,16 @@ impl RecordHasher {
     pub(super) fn samples(&self) -> Vec<u64> {
         let single = self.lowest.iter().filter(|(_, is_repeated)| !**is_repeated);
         single.map(|(hash, _)| *hash).take(SAMPLES_MAX).collect()
+    }
+
+    pub(super) fn rows(&self, splitter: &mut FieldSplitter) -> RowSamples {
+        let has_repeats = self.lowest.values().any(|is_repeated| *is_repeated);
+        RowSamples::new(
+            splitter,
+            self.layout,
+            (!has_repeats).then_some(&self.lowest_record),
+            &self.last_record,
+        )
     }
 }
 
@@ -362,8 +435,23 @@ impl<'a> ContentHasher<'a> {
     }
 }
 
-/// Returns whether a file begins with `content`.
-pub(super) fn starts_with(file: impl Read, content: &Content) -> bool {
+/// Returns whether the file at a path begins with `content` now.
+pub(super) fn has_content(path: impl AsRef<Path>, content: &Content) -> bool {
+    // Opening a named pipe would block.
+    path.as_ref().is_file() && open(path.as_ref()).is_ok_and(|file| starts_with(file, content))
+}
+
+/// Like [`has_content`], but compares only the head.
+pub(super) fn has_head(path: &Path, content: &Content) -> bool {
+    let head = || Some(ContentHasher::new(open(path).ok()?).ok()?.state.head);
+    if content.head == 0 {
+        has_content(path, content)
+    } else {
+        path.is_file() && head() == Some(content.head)
+    }
+}
+
+fn starts_with(file: impl Read, content: &Content) -> bool {
     let Ok(mut hasher) = ContentHasher::new(file) else { return false };
     [0, hasher.state.head].contains(&content.head)
         && hasher.prefix(content.bytes).is_ok_and(|prefix| prefix.content == *content)
@@ -421,6 +509,24 @@ mod tests {
             assert!(starts_with(packed.as_slice(), &prefix.content));
         }
         assert!(!starts_with(packed.as_slice(), &version_of(b"other\n").content));
+    }
+
+    #[test]
+    fn a_state_is_read_back_with_and_without_its_rows() {
+        let mut state = FileState {
+            version: version_of(b"a"),
+            inode: Inode(1),
+            records_digest: 2,
+            starts: Starts(3),
+            samples: vec![4, 5],
+            directory: Some(Directory(6)),
+            rows: RowSamples { layout: 7, inner: Cells(vec![8]), last: Cells(vec![9, 10]) },
+            labelled_ms: 11,
+        };
+        let bytes = state.encode();
+        assert_eq!(FileState::decode(&bytes).as_ref(), Some(&state));
+        (state.rows, state.labelled_ms) = Default::default();
+        assert_eq!(FileState::decode(&bytes[..bytes.len() - TRAILER_BYTES - 12]), Some(state));
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use cli::process::exit::{Cause, CommandError, CommandResult, Exit};
 use cli::process::input::{display_name, open};
@@ -18,11 +18,10 @@ use streams::FileLabel;
 
 use crate::batches::LENGTH_PREFIX_BYTES;
 use crate::load::blocks::{BLOCK_BYTES, SeenBytes};
-use crate::load::columns::CsvGroup;
-use crate::load::hashing::HashedFile;
+use crate::load::file_id::{FileId, REMOVED_AFTER, changed_at, stamp_of, time_since_change};
+use crate::load::hashing::{Fingerprint, HashedFile};
 use crate::load::identity::{Inode, Prefix, RecordHasher, STATE_BYTES_MAX};
 use crate::load::known::KnownFiles;
-use crate::load::matching::Fingerprint;
 use crate::load::options::LoadOptions;
 use crate::load::path_values::PathValue;
 use crate::parquet::{ParquetFile, column_names, is_parquet};
@@ -35,9 +34,6 @@ const PAUSED_AFTER: Duration = Duration::from_secs(10);
 
 /// The same with `--follow`, and the time after which a file's size and modification time are sure to show a change.
 const QUIET_AFTER: Duration = Duration::from_millis(700);
-
-/// A file that has left its directory is complete if it has not changed for so long.
-pub(super) const REMOVED_AFTER: Duration = Duration::from_secs(30);
 
 /// The size limit of a JSON object that wraps a batch (`--each`). The whole object is buffered, because its other keys
 /// may follow the batch.
@@ -94,9 +90,9 @@ pub(super) struct FileInfo {
     pub(super) is_parquet: bool,
 }
 
-/// The device and the inode number of a file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct FileId(u64, u64);
+/// Identifies the CSV files that have one header.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct CsvGroup(pub(super) usize);
 
 /// How far a file was hashed and parsed.
 #[derive(Clone, Debug)]
@@ -122,18 +118,14 @@ pub(super) struct Cursor {
 pub(super) struct Parsed {
     pub(super) records: u64,
     pub(super) format_name: &'static str,
+    /// Whether all its new records are lines of text, and none is JSON.
+    pub(super) is_plain_text: bool,
     pub(super) csv_group: Option<CsvGroup>,
     pub(super) parquet: Option<ParquetFile>,
     /// The last point before the records that are new.
     pub(super) start: Option<Arc<Cursor>>,
     /// How many lines of the first record to send the stream has as a record of their own.
     pub(super) sent_lines: usize,
-}
-
-impl FileId {
-    pub(super) fn of(metadata: &Metadata) -> FileId {
-        FileId(metadata.dev(), metadata.ino())
-    }
 }
 
 impl ReadState {
@@ -202,8 +194,7 @@ impl Input {
         let Some(info) = self.file.clone() else { return Ok(None) };
         let modified = info.metadata.modified().ok();
         let age = modified.and_then(|time| Clock::system().wall().duration_since(time).ok());
-        let may_be_written = options.resumes() && !options.is_complete;
-        // Unlike the modification time, this cannot be set.
+        let may_be_written = options.resumes && !options.is_complete;
         let unchanged_for = time_since_change(&info.metadata);
         let is_settled = age.is_some_and(|age| age >= SETTLED_AFTER)
             || (self.is_removed && unchanged_for >= REMOVED_AFTER);
@@ -249,7 +240,8 @@ impl Input {
             prefixes.push(Prefix { content, splits_line: false });
         }
         let path = if self.is_stdin() || info.spool.is_some() { String::new() } else { self.label_path()? };
-        Ok(Some(Fingerprint { path, inode: Inode::of(&info.metadata), content, prefixes }))
+        let changed_at = changed_at(&info.metadata);
+        Ok(Some(Fingerprint { path, inode: Inode::of(&info.metadata), changed_at, content, prefixes }))
     }
 
     /// Returns the values that the directories of a Parquet file add, as version 0.1.5 has hashed them.
@@ -287,8 +279,16 @@ impl Input {
         self.path.as_os_str() == "-"
     }
 
-    pub(super) fn is_spooled(&self) -> bool {
-        self.file.as_ref().is_some_and(|file| file.spool.is_some())
+    /// Returns whether it cannot be given again: it is a pipe, also a saved one, or a shell's here-document.
+    pub(super) fn is_transient(&self, options: &LoadOptions) -> bool {
+        self.file.as_ref().is_none_or(|file| {
+            (file.spool.is_some() && !self.is_removed)
+                || (self.is_stdin() && file.metadata.nlink() == 0 && !options.resumes)
+        })
+    }
+
+    pub(super) fn inode(&self) -> Option<Inode> {
+        self.file.as_ref().map(|file| Inode::of(&file.metadata))
     }
 
     pub(super) fn postpone(&self) {
@@ -413,26 +413,17 @@ impl Input {
 
     pub(super) fn parse_error(&self, error: &intake::Error) -> CommandError {
         let failure = CommandError::usage(format!("{}: {error}", self.name()));
-        if matches!(error, intake::Error::InvalidJson(_)) {
-            return failure.caused_by(Cause::InvalidJson).hint(
-                "if JSON and plain text are mixed, use --format lines to append each line as a record",
-            );
+        match error {
+            intake::Error::InvalidJson(_) => failure
+                .caused_by(Cause::InvalidJson)
+                .hint("if JSON and plain text are mixed, use --format lines to append each line as a record"),
+            intake::Error::InvalidEncoding(_) if self.format == Format::Csv => failure,
+            intake::Error::InvalidEncoding(_) => failure
+                .caused_by(Cause::InvalidJson)
+                .hint("if it is a log, --format lines keeps the bytes of such a line in _raw"),
+            _ => failure,
         }
-        failure
     }
-}
-
-/// Returns what changes when a file is written, replaced or renamed.
-pub(super) fn stamp_of(metadata: &Metadata) -> (u64, u64, i64, i64) {
-    (metadata.ino(), metadata.len(), metadata.ctime(), metadata.ctime_nsec())
-}
-
-pub(super) fn time_since_change(metadata: &Metadata) -> Duration {
-    let since_epoch = Duration::new(
-        metadata.ctime().try_into().unwrap_or(0),
-        metadata.ctime_nsec().try_into().unwrap_or(0),
-    );
-    Clock::system().wall().duration_since(UNIX_EPOCH + since_epoch).unwrap_or_default()
 }
 
 /// Returns the size limit of a record, which has to fit into an append request together with its length prefix.

@@ -1,9 +1,10 @@
 //! `KnownFiles`: the files that a stream remembers.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::time::Duration;
 
 use api::reports::sources::{Label, SourcesReport, decode_key};
-use rtrans::{SourceKey, SourceProgress};
+use rtrans::{SourceKey, SourceProgress, Sources};
 
 use crate::load::identity::{Content, FileState, Inode, Split, Version};
 
@@ -12,6 +13,8 @@ use crate::load::identity::{Content, FileState, Inode, Split, Version};
 pub(super) struct Entry {
     pub(super) key: SourceKey,
     pub(super) progress: SourceProgress,
+    /// The id of its last record in the stream, if that is known.
+    pub(super) last_record: Option<u64>,
     /// The last version that a load has seen. Without a label, that is the first.
     pub(super) version: Version,
     pub(super) label: Option<Label>,
@@ -28,10 +31,10 @@ pub(super) struct KnownFiles {
     by_content: BTreeMap<Content, Vec<EntryId>>,
     by_path: HashMap<String, Vec<EntryId>>,
     by_inode: BTreeMap<Inode, Vec<EntryId>>,
-    by_sample: HashMap<u64, Vec<EntryId>>,
     lengths_by_head: BTreeMap<u32, BTreeSet<u64>>,
     pub(super) is_incomplete: bool,
     pub(super) is_progress_lost: bool,
+    pub(super) consumers: Vec<String>,
 }
 
 impl Entry {
@@ -53,8 +56,8 @@ impl Entry {
 
 impl From<SourcesReport> for KnownFiles {
     fn from(report: SourcesReport) -> KnownFiles {
-        let SourcesReport { sources, is_incomplete, is_progress_lost, .. } = report;
-        let mut known = KnownFiles { is_incomplete, is_progress_lost, ..KnownFiles::default() };
+        let SourcesReport { sources, is_incomplete, is_progress_lost, consumers, .. } = report;
+        let mut known = KnownFiles { is_incomplete, is_progress_lost, consumers, ..KnownFiles::default() };
         for source in sources {
             let Some(key) = decode_key(&source.key) else { continue };
             let state = source
@@ -66,7 +69,14 @@ impl From<SourcesReport> for KnownFiles {
                 continue;
             };
             let progress = SourceProgress { records: source.records, is_doubtful: source.is_doubtful };
-            known.add(Entry { key, progress, version, label: source.label, state });
+            known.add(Entry {
+                key,
+                progress,
+                last_record: source.last_record,
+                version,
+                label: source.label,
+                state,
+            });
         }
         known
     }
@@ -83,9 +93,6 @@ impl KnownFiles {
         }
         if let Some(state) = &entry.state {
             self.by_inode.entry(state.inode).or_default().push(id);
-            for sample in &state.samples {
-                self.by_sample.entry(*sample).or_default().push(id);
-            }
         }
         self.entries.push(entry);
     }
@@ -99,9 +106,14 @@ impl KnownFiles {
         self.entries.iter().enumerate().map(|(position, entry)| (EntryId(position), entry))
     }
 
-    pub(super) fn has_parquet(&self) -> bool {
-        let parquet = Split { format: None, is_multiline: false, has_open_record: false }.digest(None);
-        self.entries.iter().any(|entry| entry.version.split == parquet)
+    /// Returns the time before which a file may have been loaded although the stream does not remember it.
+    pub(super) fn forgotten_before(&self) -> Option<Duration> {
+        let oldest = self.entries.first().filter(|_| self.entries.len() >= Sources::REMEMBERED)?;
+        oldest
+            .state
+            .as_ref()
+            .map(|state| Duration::from_millis(state.labelled_ms))
+            .filter(|time| !time.is_zero())
     }
 
     pub(super) fn with_content(&self, content: &Content) -> &[EntryId] {
@@ -114,10 +126,6 @@ impl KnownFiles {
 
     pub(super) fn with_inode(&self, inode: Inode) -> &[EntryId] {
         self.by_inode.get(&inode).filter(|_| inode.is_unique()).map_or(&[], Vec::as_slice)
-    }
-
-    pub(super) fn with_sample(&self, hash: u64) -> &[EntryId] {
-        self.by_sample.get(&hash).map_or(&[], Vec::as_slice)
     }
 
     /// Returns the Parquet files with these bytes that version 0.1.5 has loaded from `key=value` directories.

@@ -28,7 +28,7 @@ pub(super) async fn store(client: &ApiClient, stream: &str, labels: &[LabelReque
 }
 
 /// Gives the stream `to` the files that were appended to `from`, if the `records` that it has got are all rows of that one.
-/// Otherwise `--resume` would load them again after a rename.
+/// Otherwise they would be loaded again after a rename.
 pub(crate) async fn copy_progress(
     client: &ApiClient,
     from: &str,
@@ -53,7 +53,7 @@ pub(crate) async fn copy_progress(
     });
     if !(is_whole && store(client, to, &labels.collect::<Vec<_>>()).await?) {
         client.notes.note(&format!(
-            "this is not all of {from}, so --resume does not know the files that were appended to it"
+            "this is not all of {from}, so the stream does not know the files that were appended to it"
         ));
     }
     Ok(())

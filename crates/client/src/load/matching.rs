@@ -1,32 +1,18 @@
-//! Decides which known file each file of a command is. Equal content alone proves nothing: today's export may begin like
-//! yesterday's. So a known file stands for at most one file, and facts come before names.
+//! Decides by their bytes, paths and inodes which known file each file of a command is. Equal content alone proves nothing:
+//! today's export may begin like yesterday's. So a known file stands for at most one file, and facts come before names.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 
-use cli::process::input::open;
+use intake::Format;
 
-use crate::load::identity::{Content, Inode, Prefix, starts_with};
+use crate::load::hashing::Fingerprint;
+use crate::load::identity::{FileState, Inode, Prefix, Split, Version, has_content};
 use crate::load::known::{EntryId, KnownFiles};
-use crate::load::rotation::{may_be_rotated, paths_before_rotation, plain_name, without_compression};
-use crate::load::survey::Survey;
-
-/// Beyond this many bytes of a header, equal first bytes of two files say little about their rows.
-const HEADER_BYTES_MAX: u64 = 512;
-
-/// A hashed file.
-#[derive(Clone, Debug)]
-pub(super) struct Fingerprint {
-    /// Its path as a label has it. Empty for stdin.
-    pub(super) path: String,
-    pub(super) inode: Inode,
-    pub(super) content: Content,
-    /// The contents of known files with which it begins, or which it has.
-    pub(super) prefixes: Vec<Prefix>,
-}
-
-/// The files of a command, by their `key=value` directories and their names.
-type FilesByName<'a> = BTreeMap<(Vec<&'a str>, String), Vec<&'a Fingerprint>>;
+use crate::load::options::LoadOptions;
+use crate::load::rotation::{
+    is_other_partition, may_be_rotated, partition, paths_before_rotation, plain_name, without_compression,
+};
+use crate::load::step::Doubt;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Match {
@@ -38,27 +24,14 @@ pub(super) enum Match {
     Doubtful(Doubt, Option<EntryId>),
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Doubt {
-    /// It has the content of the file at this path, which still has it.
-    Copy(String),
-    /// It begins with the content of another file, and nothing says that this one was renamed.
-    SameStart,
-    /// Its path has had other content in between.
-    EarlierVersion,
-    OtherPartition,
-    Edited,
-    /// Other options have split its content into other records.
-    ReadDifferently,
-    MayHaveLostRecords,
-    /// The table may have more of its records than the log knows of.
-    ProgressLost,
-}
-
 #[derive(Debug)]
 pub(super) struct Matching<'a> {
     known: &'a KnownFiles,
     files: &'a [Option<Fingerprint>],
+    options: &'a LoadOptions,
+    splits: BTreeMap<u16, Split>,
+    /// The files of the command, by their `key=value` directories and their names.
+    by_name: BTreeMap<(Vec<&'a str>, String), Vec<&'a Fingerprint>>,
     matches: Vec<Option<Match>>,
     /// The known files that a file of the command stands for.
     claimed: BTreeSet<EntryId>,
@@ -66,38 +39,33 @@ pub(super) struct Matching<'a> {
     superseded: BTreeSet<EntryId>,
 }
 
-impl Fingerprint {
-    pub(super) fn prefix_for(&self, content: &Content) -> Option<&Prefix> {
-        self.prefixes.iter().find(|prefix| prefix.content == *content)
-    }
-}
-
 impl<'a> Matching<'a> {
-    /// `files` has `None` for an input that is not hashed. Only with `skips_duplicates` is a file read once if the command
-    /// has it twice.
+    /// `files` has `None` for an input that is not hashed.
     pub(super) fn new(
         known: &'a KnownFiles,
         files: &'a [Option<Fingerprint>],
-        skips_duplicates: bool,
+        options: &'a LoadOptions,
     ) -> Matching<'a> {
-        let (claimed, superseded) = Default::default();
-        let mut matching = Matching { known, files, matches: vec![None; files.len()], claimed, superseded };
-        let by_path: BTreeMap<&str, &Fingerprint> =
-            files.iter().flatten().map(|file| (file.path.as_str(), file)).collect();
-        if skips_duplicates {
-            let mut seen = BTreeSet::new();
-            matching.pass(|_, file| is_duplicate(file, &by_path, &mut seen).then_some(Match::Duplicate));
-        }
-        matching.pass(|matching, file| matching.own_entry(file, known.with_inode(file.inode)));
-        matching.pass(|matching, file| matching.own_entry(file, known.at_path(&file.path)));
-        matching.pass(|matching, file| matching.moved_entry(file, |prefix| prefix.content == file.content));
-        matching.mark_superseded();
-        matching.pass(|matching, file| matching.moved_entry(file, |_| true));
-        let mut by_name = FilesByName::new();
+        let (by_name, claimed, superseded) = Default::default();
+        let splits = Split::all(options.each.as_ref());
+        let matches = vec![None; files.len()];
+        let mut matching = Matching { known, files, options, splits, by_name, matches, claimed, superseded };
         for file in files.iter().flatten() {
-            by_name.entry((partition(&file.path), plain_name(&file.path).to_owned())).or_default().push(file);
+            let name = (partition(&file.path), plain_name(&file.path).to_owned());
+            matching.by_name.entry(name).or_default().push(file);
         }
-        matching.pass(|matching, file| matching.doubt(file, &by_name));
+
+        // Each rule sees all files before the next one does, so a stronger reason always claims a known file first.
+        if options.skips_known() {
+            matching.mark_duplicates();
+        }
+        matching.apply(Matching::with_same_inode);
+        matching.apply(Matching::at_same_path);
+        matching.apply(Matching::moved_unchanged);
+        matching.mark_superseded();
+        matching.apply(Matching::moved_and_grown);
+        matching
+            .apply(|matching, file| matching.with_known_start(file).or_else(|| matching.being_copied(file)));
         matching
     }
 
@@ -109,8 +77,15 @@ impl<'a> Matching<'a> {
         self.claimed.contains(&id)
     }
 
+    /// Returns whether a file is a log that is so short that each run of its program may begin with the same lines.
+    pub(super) fn is_banner(&self, version: &Version) -> bool {
+        let is_text =
+            self.splits.get(&version.split).is_some_and(|split| split.format == Some(Format::Lines));
+        self.options.resumes && is_text && version.content.head == 0
+    }
+
     /// Tries a rule on each file that has no match yet.
-    fn pass(&mut self, mut rule: impl FnMut(&mut Self, &'a Fingerprint) -> Option<Match>) {
+    fn apply(&mut self, mut rule: impl FnMut(&mut Self, &'a Fingerprint) -> Option<Match>) {
         for (index, file) in self.files.iter().enumerate() {
             if let (Some(file), Some(None)) = (file, self.matches.get(index)) {
                 let found = rule(self, file);
@@ -121,19 +96,85 @@ impl<'a> Matching<'a> {
         }
     }
 
-    /// Returns the unclaimed known files with which a file begins.
-    fn candidates(&self, file: &'a Fingerprint, is_wanted: impl Fn(&Prefix) -> bool) -> Vec<EntryId> {
-        let prefixes = file.prefixes.iter().filter(|prefix| is_wanted(prefix));
-        let ids = prefixes.flat_map(|prefix| self.known.with_content(&prefix.content));
-        ids.copied().filter(|id| !self.is_claimed(*id)).collect()
+    /// Marks a file if an earlier one of the command is the same, or if the command has it uncompressed, as after `gzip -k`.
+    fn mark_duplicates(&mut self) {
+        let paths: BTreeSet<&str> = self.files.iter().flatten().map(|file| file.path.as_str()).collect();
+        let mut seen: BTreeSet<(Option<Inode>, Vec<&str>)> = BTreeSet::new();
+        self.apply(|_, file| {
+            let plain = without_compression(&file.path);
+            let identity = if file.inode.is_unique() {
+                (Some(file.inode), partition(&file.path))
+            } else {
+                (None, vec![file.path.as_str()])
+            };
+            let is_compressed_copy =
+                || plain != file.path && paths.contains(plain) && has_content(plain, &file.content);
+            (!seen.insert(identity) || is_compressed_copy()).then_some(Match::Duplicate)
+        });
     }
 
-    /// Returns the entry from which the most records are known.
-    fn furthest(&self, ids: impl IntoIterator<Item = EntryId>) -> Option<EntryId> {
-        ids.into_iter().max_by_key(|id| {
+    fn with_same_inode(&mut self, file: &'a Fingerprint) -> Option<Match> {
+        self.own_entry(file, self.known.with_inode(file.inode))
+    }
+
+    fn at_same_path(&mut self, file: &'a Fingerprint) -> Option<Match> {
+        self.own_entry(file, self.known.at_path(&file.path))
+    }
+
+    fn moved_unchanged(&mut self, file: &'a Fingerprint) -> Option<Match> {
+        self.moved_entry(file, |prefix| prefix.content == file.content)
+    }
+
+    fn moved_and_grown(&mut self, file: &'a Fingerprint) -> Option<Match> {
+        self.moved_entry(file, |_| true)
+    }
+
+    /// Finds the entries without a path that are shorter versions of the files matched so far.
+    fn mark_superseded(&mut self) {
+        for (file, found) in self.files.iter().zip(&self.matches) {
+            if let (Some(file), Some(Match::Known(id))) = (file, found) {
+                let bytes = self.known.get(*id).version.content.bytes;
+                let shorter = self.unclaimed_starts(file, |prefix| prefix.content.bytes < bytes);
+                self.superseded.extend(shorter.into_iter().filter(|id| self.known.get(*id).path().is_none()));
+            }
+        }
+    }
+
+    /// Doubts a file that begins with a known one, which it cannot be taken for.
+    fn with_known_start(&self, file: &'a Fingerprint) -> Option<Match> {
+        let (elsewhere, mut beside): (Vec<EntryId>, Vec<EntryId>) =
+            self.starts(file, |_| true).filter(|id| self.known.get(*id).progress.records > 0).partition(
+                |id| self.known.get(*id).path().is_some_and(|old| is_other_partition(old, &file.path)),
+            );
+        beside.retain(|id| !(self.is_claimed(*id) && self.is_banner(&self.known.get(*id).version)));
+        if let Some(id) = self.furthest(beside) {
+            return Some(Match::Doubtful(self.objection(file, id).unwrap_or(Doubt::SameStart), Some(id)));
+        }
+
+        // Its directory may have been renamed, unless the known file is still there.
+        let is_gone = |id: &EntryId| {
             let entry = self.known.get(*id);
-            (entry.progress.records, entry.version.content.bytes, *id)
-        })
+            !entry.path().is_some_and(|old| has_content(old, &entry.version.content))
+        };
+        let renamed = self.furthest(elsewhere.into_iter().filter(|id| !self.is_claimed(*id))).filter(is_gone);
+        let id =
+            renamed.or_else(|| self.known.in_partitions(file.content).find(|id| !self.is_claimed(*id)))?;
+        Some(Match::Doubtful(Doubt::OtherPartition, Some(id)))
+    }
+
+    /// Doubts a file that a rotation by copying and truncating may be writing.
+    fn being_copied(&self, file: &'a Fingerprint) -> Option<Match> {
+        let names = paths_before_rotation(plain_name(&file.path)).into_iter();
+        let originals = names.filter_map(|name| self.by_name.get(&(partition(&file.path), name)));
+        let original = originals.flatten().find(|original| {
+            let is_in_both = |id: &EntryId| {
+                let content = &self.known.get(*id).version.content;
+                file.prefix_for(content).is_some() && original.prefix_for(content).is_some()
+            };
+            self.known.at_path(&original.path).iter().any(is_in_both)
+                || has_content(&original.path, &file.content)
+        })?;
+        Some(Match::Doubtful(Doubt::Copy(original.path.clone()), None))
     }
 
     /// Matches a file with one of `ids`, which have its inode or its path.
@@ -150,12 +191,15 @@ impl<'a> Matching<'a> {
             .collect();
         let id = self.furthest(own.iter().copied())?;
         let entry = self.known.get(id);
-        // Several hosts may have a file at one path, so a later entry with another inode replaces nothing.
-        let replaces_it = |later: &EntryId| {
-            *later > id
-                && self.known.get(*later).progress.records > 0
-                && !begins_with(later)
-                && (self.known.get(*later).inode() == entry.inode() || entry.inode() != Some(file.inode))
+        // Several hosts may have a file at one path, so a later entry with another inode replaces nothing. Closing an
+        // entry puts it last, whatever its age.
+        let replaces_it = |later_id: &EntryId| {
+            let later = self.known.get(*later_id);
+            *later_id > id
+                && later.progress.records > 0
+                && !later.state.as_ref().is_some_and(FileState::is_closed)
+                && !begins_with(later_id)
+                && (later.inode() == entry.inode() || entry.inode() != Some(file.inode))
         };
         if entry.path() == Some(&file.path) && self.known.at_path(&file.path).iter().any(replaces_it) {
             return Some(Match::Doubtful(Doubt::EarlierVersion, Some(id)));
@@ -166,153 +210,54 @@ impl<'a> Matching<'a> {
 
     /// Matches a file with one that was renamed, compressed or copied and truncated, or whose path is unknown.
     fn moved_entry(&mut self, file: &'a Fingerprint, is_wanted: impl Fn(&Prefix) -> bool) -> Option<Match> {
-        let mut candidates = self.candidates(file, is_wanted);
+        let mut candidates = self.unclaimed_starts(file, is_wanted);
         candidates.retain(|id| self.objection(file, *id).is_none());
         let id = self.furthest(candidates)?;
         self.claimed.insert(id);
         Some(Match::Known(id))
     }
 
-    /// Finds the entries without a path that are shorter versions of the files matched so far.
-    fn mark_superseded(&mut self) {
-        for (file, found) in self.files.iter().zip(&self.matches) {
-            if let (Some(file), Some(Match::Known(id))) = (file, found) {
-                let bytes = self.known.get(*id).version.content.bytes;
-                let shorter = self.candidates(file, |prefix| prefix.content.bytes < bytes);
-                self.superseded.extend(shorter.into_iter().filter(|id| self.known.get(*id).path().is_none()));
-            }
-        }
-    }
-
     /// Says why a file may not be the known one with which it begins.
     fn objection(&self, file: &Fingerprint, id: EntryId) -> Option<Doubt> {
         let entry = self.known.get(id);
+        let is_equal = entry.version.content == file.content;
         let Some(old) = entry.path().filter(|_| !file.path.is_empty()) else {
             // A file that version 0.1.5 has loaded may equal the beginning of another one.
-            let is_taken = self.superseded.contains(&id) && entry.version.content != file.content;
-            return is_taken.then_some(Doubt::SameStart);
+            return (self.superseded.contains(&id) && !is_equal).then_some(Doubt::SameStart);
         };
         if without_compression(old) == without_compression(&file.path) {
             None
         } else if partition(old) != partition(&file.path) {
             Some(Doubt::OtherPartition)
         } else if has_content(old, &entry.version.content) {
-            Some(Doubt::Copy(old.to_owned()))
+            Some(if is_equal { Doubt::Copy(old.to_owned()) } else { Doubt::SameStart })
         } else {
             // Today's export may equal yesterday's, so a renamed file needs its name or its inode too.
-            let is_moved = entry.version.content == file.content
-                && (plain_name(old) == plain_name(&file.path) || entry.inode() == Some(file.inode));
+            let is_moved =
+                is_equal && (plain_name(old) == plain_name(&file.path) || entry.inode() == Some(file.inode));
             (!is_moved && !may_be_rotated(old, &file.path)).then_some(Doubt::SameStart)
         }
     }
 
-    /// Returns why a file without a known one may not be new.
-    fn doubt(&self, file: &'a Fingerprint, by_name: &FilesByName<'a>) -> Option<Match> {
-        let has_records = |id: &EntryId| self.known.get(*id).progress.records > 0;
-        if let Some(id) = self.furthest(self.candidates(file, |_| true).into_iter().filter(has_records)) {
-            return self.objection(file, id).map(|doubt| Match::Doubtful(doubt, Some(id)));
-        }
-        if let Some(id) = self.known.in_partitions(file.content).find(|id| !self.is_claimed(*id)) {
-            return Some(Match::Doubtful(Doubt::OtherPartition, Some(id)));
-        }
-        // A rotation by copying and truncating may be under way.
-        let names = paths_before_rotation(plain_name(&file.path)).into_iter();
-        let originals = names.filter_map(|name| by_name.get(&(partition(&file.path), name)));
-        let original = originals.flatten().find(|original| {
-            let is_in_both = |id: &EntryId| {
-                let content = &self.known.get(*id).version.content;
-                file.prefix_for(content).is_some() && original.prefix_for(content).is_some()
-            };
-            self.known.at_path(&original.path).iter().any(is_in_both)
-                || has_content(&original.path, &file.content)
-        })?;
-        Some(Match::Doubtful(Doubt::Copy(original.path.clone()), None))
+    /// Returns the known files with which a file begins.
+    fn starts(
+        &self,
+        file: &'a Fingerprint,
+        is_wanted: impl Fn(&Prefix) -> bool,
+    ) -> impl Iterator<Item = EntryId> {
+        let prefixes = file.prefixes.iter().filter(move |prefix| is_wanted(prefix));
+        prefixes.flat_map(|prefix| self.known.with_content(&prefix.content)).copied()
     }
 
-    /// Returns the known file of which a new one may be a copy that was made before it got its last records.
-    pub(super) fn truncated_original(&self, file: &Fingerprint, survey: &Survey) -> Option<EntryId> {
-        let originals = paths_before_rotation(&file.path);
-        let is_longer = |id: &EntryId| {
-            let entry = self.known.get(*id);
-            !self.is_claimed(*id)
-                && entry.progress.records >= survey.records
-                && entry.state.as_ref().is_some_and(|state| survey.hasher.may_begin(state))
-        };
-        originals.iter().flat_map(|path| self.known.at_path(path)).copied().filter(is_longer).max()
+    fn unclaimed_starts(&self, file: &'a Fingerprint, is_wanted: impl Fn(&Prefix) -> bool) -> Vec<EntryId> {
+        self.starts(file, is_wanted).filter(|id| !self.is_claimed(*id)).collect()
     }
 
-    /// Returns the known file of which a new one is an edited or unfinished version.
-    pub(super) fn edited(&self, file: &Fingerprint, survey: &Survey) -> Option<EntryId> {
-        let mut counts: BTreeMap<EntryId, usize> = BTreeMap::new();
-        for id in survey.known_samples.iter().flat_map(|sample| self.known.with_sample(*sample)) {
-            *counts.entry(*id).or_default() += 1;
-        }
-
-        let shares_records = |(id, count): &(EntryId, usize)| {
+    /// Returns the entry from which the most records are known.
+    fn furthest(&self, ids: impl IntoIterator<Item = EntryId>) -> Option<EntryId> {
+        ids.into_iter().max_by_key(|id| {
             let entry = self.known.get(*id);
-            let has_same_records =
-                entry.state.as_ref().is_some_and(|state| state.records_digest == survey.hasher.digest);
-            let may_be_moved = |old: &str| {
-                (has_same_records || plain_name(old) == plain_name(&file.path))
-                    && !self.is_claimed(*id)
-                    && !Path::new(old).exists()
-            };
-            let is_related = entry.path().map_or(self.known.with_inode(file.inode).contains(id), |old| {
-                partition(old) == partition(&file.path)
-                    && (may_be_rotated(old, &file.path)
-                        || may_be_rotated(&file.path, old)
-                        || may_be_moved(old)
-                        || self.known.with_inode(file.inode).contains(id))
-            });
-            let has_half = entry.state.as_ref().is_some_and(|state| 2 * count >= state.samples.len());
-            // If the known file is elsewhere now, a rotation is more likely.
-            is_related && if self.is_claimed(*id) { *count >= 2 && has_half } else { *count >= 2 || has_half }
-        };
-
-        let has_same_head = |id: &EntryId| {
-            let entry = self.known.get(*id);
-            let head = entry.version.content.head;
-            let has_same_bytes =
-                head != 0 && head == file.content.head && survey.header_bytes <= HEADER_BYTES_MAX;
-            !self.is_claimed(*id)
-                && (has_same_bytes
-                    || entry.state.as_ref().is_some_and(|state| survey.hasher.may_begin(state)))
-        };
-
-        let at_path = self
-            .known
-            .at_path(&file.path)
-            .iter()
-            .copied()
-            .filter(|id| !file.path.is_empty() && has_same_head(id));
-        let similar = counts.into_iter().filter(shares_records).map(|(id, _)| id).chain(at_path);
-        similar.filter(|id| self.known.get(*id).progress.records > 0).max()
+            (entry.progress.records, entry.version.content.bytes, *id)
+        })
     }
-}
-
-/// Returns whether an earlier file of the command is the same one, or the command has it uncompressed, as after `gzip -k`.
-fn is_duplicate<'a>(
-    file: &'a Fingerprint,
-    by_path: &BTreeMap<&str, &Fingerprint>,
-    seen: &mut BTreeSet<(Option<Inode>, Vec<&'a str>)>,
-) -> bool {
-    let plain = without_compression(&file.path);
-    let identity = if file.inode.is_unique() {
-        (Some(file.inode), partition(&file.path))
-    } else {
-        (None, vec![file.path.as_str()])
-    };
-    !seen.insert(identity)
-        || (plain != file.path && by_path.contains_key(plain) && has_content(plain, &file.content))
-}
-
-/// Returns whether the file at a path begins with `content` now.
-fn has_content(path: &str, content: &Content) -> bool {
-    let path = Path::new(path);
-    // Opening a named pipe would block.
-    path.is_file() && open(path).is_ok_and(|file| starts_with(file, content))
-}
-
-fn partition(path: &str) -> Vec<&str> {
-    path.rsplit('/').skip(1).filter(|directory| directory.contains('=')).collect()
 }

@@ -1,12 +1,29 @@
-//! `Load`: everything that `loghold append` decides before it sends the first record.
+//! Everything that `loghold append` decides before it sends the first record. Each module imports only those below it.
 //!
-//! It hashes the files and matches them with those that the stream knows, parses the ones that have new records, and
-//! compares their columns with the table's. Only then does it change the stream: first the columns, then the labels.
+//! | modules | job |
+//! |---|---|
+//! | this one | plans a load and tries it, and only then changes the stream: first the columns, then the labels |
+//! | `dry_run`, `trial` | what the table would make of the records |
+//! | `plan` | takes each input through the stages below |
+//! | `prepared`, `pipe`, `findings` | reads the records to send, and tells the user about the rest |
+//! | `losses`, `vanished` | the known files that are gone |
+//! | `planner`, `labeller`, `overlap` | which records of a parsed file are sent, and what the stream remembers of it |
+//! | `survey`, `cache` | parses a file once before it is sent |
+//! | `comparison`, `columns`, `text`, `header` | its columns and those of the table |
+//! | `matching`, `step`, `earlier` | which known file a hashed one is |
+//! | `input`, `hashing`, `blocks`, `path_values` | reads and hashes one file |
+//! | `open_files`, `files`, `table_formats` | turns the arguments into files |
+//! | `labels`, `known`, `identity`, `cells` | what a stream stores about a file |
+//! | `options`, `rotation`, `file_id` | what arguments, names and metadata say |
 
 mod blocks;
 mod cache;
+mod cells;
 mod columns;
 mod comparison;
+mod dry_run;
+mod earlier;
+mod file_id;
 mod files;
 mod findings;
 mod hashing;
@@ -14,43 +31,35 @@ mod header;
 mod identity;
 mod input;
 mod known;
+mod labeller;
 mod labels;
 mod losses;
 mod matching;
 mod open_files;
 mod options;
+mod overlap;
 mod path_values;
 mod pipe;
 mod plan;
-mod progress;
+mod planner;
+mod prepared;
 mod rotation;
+mod step;
 mod survey;
 mod table_formats;
 mod text;
 mod trial;
+mod vanished;
 
-use std::cell::Cell;
-use std::collections::BTreeMap;
-use std::sync::Mutex;
-
-use api::reports::sources::SourcesReport;
 use cli::args::OutputFormat;
 use cli::process::exit::{CommandError, CommandResult, Exit};
-use cli::terminal::notes::Notes;
-use cli::terminal::output::escape_control;
 use host::locked;
-use rtrans::Sources;
-use sealer::Pin;
-use streams::SourcePart;
+use sealer::Kind;
 use tokio::runtime::Handle;
 
 use crate::client::ApiClient;
-use crate::load::columns::Columns;
-use crate::load::files::list_names;
-use crate::load::findings::{ensure_none_refused, print_findings, refusal};
-use crate::load::input::Input;
-use crate::load::known::KnownFiles;
-use crate::load::progress::Step;
+use crate::load::findings::{print_consumers, print_findings};
+use crate::load::plan::{Attempts, Plan};
 use crate::load::trial::Trial;
 
 pub(crate) use cache::FileCache;
@@ -58,273 +67,76 @@ pub(crate) use files::Listing;
 pub(crate) use labels::copy_progress;
 pub(crate) use open_files::OpenFiles;
 pub(crate) use options::LoadOptions;
+pub(crate) use prepared::Load;
+pub(crate) use vanished::find_vanished;
 
-/// How often a load is planned. It starts again if another load has stored the same labels or columns meanwhile.
+/// How often a load is planned. It starts again if another load has stored the same labels or columns meanwhile, and
+/// without the files that do not fit the table.
 const ATTEMPTS_MAX: usize = 10;
 
-#[derive(Debug)]
-pub(crate) struct Load {
-    options: LoadOptions,
-    notes: Notes,
-    planned: Vec<(Input, Step)>,
-    /// A pipe adds to them when its turn comes.
-    columns: Mutex<Columns>,
-    /// The pin that `--parse` sets.
-    line_pin: Option<Pin>,
-    /// The known files that are gone, and whose last records the stream lacks.
-    losses: Vec<String>,
-}
-
-impl Load {
-    /// Plans a load, and prepares the stream for it. Returns `None` after it has printed a dry run. It blocks, and must not
-    /// be called on the runtime's thread.
-    pub(crate) fn prepare(
-        client: &ApiClient,
-        runtime: &Handle,
-        options: &LoadOptions,
-        cache: &mut FileCache,
-        format: OutputFormat,
-    ) -> CommandResult<Option<Load>> {
-        let mut spools = BTreeMap::new();
-        for _ in 0..ATTEMPTS_MAX {
-            let plan::Plan { load, labels, keys, is_incomplete } =
-                plan::plan(client, runtime, options, &mut spools, cache)?;
-
-            let may_widen = !locked(&load.columns).plan.widenings().is_empty();
-            let trial = if options.needs_trial() || may_widen { Trial::run(&load, &keys)? } else { None };
-            if options.needs_trial() {
-                let outdated =
-                    || CommandError::new(Exit::Error, "--strict and --dry-run need a server of this version");
-                let trial = trial.as_ref().ok_or_else(outdated)?;
-                if options.is_dry_run {
-                    print_findings(&load.planned, options, &load.notes);
-                    trial.print(&load, format)?;
-                }
-                if options.is_strict {
-                    trial.ensure_all_fit(&load)?;
-                }
-            }
-            if options.is_dry_run {
-                load.print_losses();
-                load.ensure_none_refused()?;
-                return load.ensure_nothing_left().map(|()| None);
-            }
-
-            let mut columns = locked(&load.columns);
-            if let Some(pin) = &load.line_pin {
-                columns.pin_lines(pin)?;
-            }
-            columns.widen(&trial.map_or_default(|trial| trial.widenings))?;
-            if !(columns.declare()? && runtime.block_on(labels::store(client, &options.stream, &labels))?) {
-                continue;
-            }
-            drop(columns);
-
+/// Plans a load, and prepares the stream for it. Returns `None` after it has printed a dry run. It blocks, and must not be
+/// called on the runtime's thread.
+pub(crate) fn prepare(
+    client: &ApiClient,
+    runtime: &Handle,
+    options: &LoadOptions,
+    cache: &mut FileCache,
+    format: OutputFormat,
+) -> CommandResult<Option<Load>> {
+    let mut attempts = Attempts::default();
+    for _ in 0..ATTEMPTS_MAX {
+        let Plan { mut load, labels, keys, consumers, may_repeat_forgotten } =
+            plan::plan(client, runtime, options, &mut attempts, cache)?;
+        let trial = Trial::run(&load, &keys)?;
+        if let Some(trial) = trial.as_ref().filter(|_| options.is_dry_run) {
             print_findings(&load.planned, options, &load.notes);
+            dry_run::print(trial, &load, format)?;
             load.print_losses();
-            if is_incomplete && options.resumes() && load.sent_files().next().is_some() {
+            trial.ensure_all_fit(&load)?;
+            load.ensure_none_refused()?;
+            return load.ensure_nothing_left().map(|()| None);
+        }
+        if let Some(trial) = &trial
+            && let Err(failure) = trial.ensure_all_fit(&load)
+        {
+            // Only a load that is run again and again goes on without a file.
+            if !options.resumes {
+                return Err(failure);
+            }
+            attempts.refused.extend(trial.refusals(&load, failure));
+            continue;
+        }
+
+        let mut columns = locked(&load.columns);
+        if let Some(pin) = &load.line_pin {
+            columns.pin_lines(pin)?;
+        }
+        columns.widen(trial.as_ref().map_or_default(|trial| trial.widenings.as_slice()))?;
+        if !(columns.declare()? && runtime.block_on(labels::store(client, &options.stream, &labels))?) {
+            continue;
+        }
+        drop(columns);
+
+        cache.has_seen_files = true;
+        // Lists may be wrapped batches, on which the server has advice.
+        let has_lists = |trial: &Trial| trial.after.columns().iter().any(|column| column.kind == Kind::List);
+        load.is_checked = options.is_strict()
+            && !trial.as_ref().is_some_and(has_lists)
+            && load.planned.iter().all(|(input, _)| input.file.is_some());
+        print_findings(&load.planned, options, &load.notes);
+        load.print_losses();
+        if load.sent_files().next().is_some() {
+            if may_repeat_forgotten {
                 load.notes.print_line(
-                    "warning: the stream may contain records from files that it no longer tracks, and these \
-                     would be duplicated: its log was corrupt or is older than its table, or it has received \
-                     too many files",
+                    "warning: the stream may contain records from files that it no longer tracks, and these would be \
+                     duplicated: its log was corrupt, or is older than its table",
                 );
             }
-            return Ok(Some(load));
-        }
-        Err(CommandError::new(Exit::Locked, "other loads of the same files keep overtaking this one"))
-    }
-
-    /// Calls `on_record` with each record to send, the index of its input, and a part that has only this record.
-    pub(crate) fn read_all(
-        &self,
-        bytes_read: &Cell<u64>,
-        mut on_record: impl FnMut(&[u8], usize, Option<SourcePart>),
-    ) -> CommandResult<()> {
-        for (index, (input, step)) in self.planned.iter().enumerate() {
-            // The next run finds a file that was rotated or removed since it was checked.
-            if self.options.resumes() && step.sends() && input.has_changed() {
-                if !self.options.follows {
-                    let name = input.name();
-                    self.notes
-                        .print_line(&format!("warning: {name} has changed, and is left for the next run"));
-                }
-                input.postpone();
-                continue;
-            }
-            self.read(input, step, bytes_read, |record, part| on_record(record, index, part))?;
-        }
-        Ok(())
-    }
-
-    fn read(
-        &self,
-        input: &Input,
-        step: &Step,
-        bytes_read: &Cell<u64>,
-        mut on_record: impl FnMut(&[u8], Option<SourcePart>),
-    ) -> CommandResult<()> {
-        let Some(parsed) = input.parsed.as_ref().filter(|_| step.sends()) else {
-            if step.sends() {
-                let on_record = |record: &[u8]| on_record(record, None);
-                return pipe::read(input, &self.options, &self.columns, &self.notes, bytes_read, on_record);
-            }
-            bytes_read.set(bytes_read.get() + input.bytes().unwrap_or(0));
-            return Ok(());
-        };
-
-        let (numbers, part) = match step {
-            Step::Send { key, numbers, mode, .. } => (
-                numbers.clone(),
-                Some(SourcePart { key: *key, start: 0, count: 1, mode: *mode, earlier: None }),
-            ),
-            _ => (0..parsed.records, None),
-        };
-        let start = parsed.start.as_deref().filter(|cursor| cursor.hasher.records <= numbers.start);
-        let first_number = start.map_or(0, |cursor| cursor.hasher.records);
-        let mut number = first_number;
-        let mut count_record = |record: &[u8]| {
-            if numbers.contains(&number) {
-                on_record(record, part.map(|part| SourcePart { start: number, ..part }));
-            }
-            number += 1;
-        };
-
-        let parse_error = |error| input.parse_error(&error);
-        if let Some(parquet) = &parsed.parquet {
-            let mut additions = locked(&self.columns).additions(input, None);
-            let bytes_before = bytes_read.get();
-            parquet.read(input.open_unchanged()?, |record, bytes| {
-                bytes_read.set(bytes_before + bytes);
-                additions.add_to(record).map(&mut count_record).map_err(|error| error.to_string())
-            })?;
-        } else {
-            let records = input.hashed_records(start, bytes_read, &self.options)?;
-            let mut additions = locked(&self.columns).additions(input, Some(records.format()));
-            let mut records = records.with_column_types(locked(&self.columns).csv_types(parsed.csv_group));
-            for _ in first_number..numbers.start {
-                records.check_record().map_err(parse_error)?.ok_or_else(|| input.changed_error())?;
-                count_record(&[]);
-            }
-            let mut sent_lines = parsed.sent_lines;
-            while let Some(mut record) = records.next_record().map_err(parse_error)? {
-                if sent_lines > 0 {
-                    let parts = std::mem::take(&mut sent_lines) + 1;
-                    record = record
-                        .trim_ascii_start()
-                        .splitn(parts, |byte| *byte == b'\n')
-                        .last()
-                        .unwrap_or(record);
-                }
-                count_record(additions.add_to(record).map_err(parse_error)?);
+            if !(options.is_table_only || options.follows) {
+                print_consumers(&consumers, &load.notes);
             }
         }
-
-        if number == parsed.records { Ok(()) } else { Err(input.changed_error()) }
+        return Ok(Some(load));
     }
-
-    /// Returns the name of each input. Stdin has none.
-    pub(crate) fn names(&self) -> Vec<Option<String>> {
-        self.planned.iter().map(|(input, _)| (!input.is_stdin()).then(|| input.name())).collect()
-    }
-
-    /// Returns the size of all inputs, or `None` if one is a pipe.
-    pub(crate) fn bytes(&self) -> Option<u64> {
-        self.planned.iter().map(|(input, _)| input.bytes()).sum()
-    }
-
-    /// Returns the records that `--resume` leaves out, because the stream has them.
-    pub(crate) fn skipped(&self) -> u64 {
-        let skipped =
-            |(_, step): &(Input, Step)| if let Step::Send { numbers, .. } = step { numbers.start } else { 0 };
-        self.planned.iter().map(skipped).sum()
-    }
-
-    /// Returns the files that end with something that waits for a later run.
-    pub(crate) fn waiting(&self) -> Vec<String> {
-        let waits = |(input, step): &&(Input, Step)| {
-            input.has_open_record || input.is_postponed() || matches!(step, Step::Wait)
-        };
-        self.planned.iter().filter(waits).map(|(input, _)| input.name()).collect()
-    }
-
-    /// Returns whether a file with new records was removed, replaced or truncated since the load was planned.
-    pub(crate) fn has_changed_file(&self) -> bool {
-        self.planned.iter().any(|(input, step)| step.sends() && input.has_changed())
-    }
-
-    /// Returns whether `--resume` could continue this load.
-    pub(crate) fn is_resumable(&self) -> bool {
-        !self.planned.iter().any(|(input, step)| matches!(step, Step::Untracked) || input.is_spooled())
-    }
-
-    fn sent_files(&self) -> impl Iterator<Item = &Step> {
-        let sent = self.planned.iter().filter(|(input, step)| step.sends() && !input.is_postponed());
-        sent.map(|(_, step)| step).filter(|step| matches!(step, Step::Send { .. }))
-    }
-
-    /// Returns whether the records of several files are sent. The server notices a gap within one file, but not that an
-    /// earlier file has lost its end.
-    pub(crate) fn needs_final_check(&self) -> bool {
-        self.sent_files().count() > 1
-    }
-
-    /// Fails if the stream lacks acknowledged records after the load, as after a failover with `--ack disk`.
-    pub(crate) fn ensure_stored(&self, report: SourcesReport) -> CommandResult<()> {
-        let known = KnownFiles::from(report);
-        let stored: BTreeMap<_, _> =
-            known.oldest_first().map(|(_, entry)| (entry.key, entry.progress.records)).collect();
-        let may_be_evicted = stored.len() >= Sources::REMEMBERED;
-        let is_stored = |step: &Step| match step {
-            Step::Send { key, numbers, .. } => {
-                stored.get(key).map_or(may_be_evicted, |records| *records >= numbers.end)
-            }
-            _ => true,
-        };
-        if self.sent_files().all(is_stored) {
-            return Ok(());
-        }
-        Err(CommandError::new(Exit::Incomplete, "the stream has lost acknowledged records during the load"))
-    }
-
-    /// Returns the name of each refused file, with the reason.
-    pub(crate) fn refusals(&self) -> impl Iterator<Item = (String, CommandError)> {
-        self.planned
-            .iter()
-            .filter_map(|(input, step)| Some((input.name(), refusal(input, step, &self.options)?)))
-    }
-
-    fn print_losses(&self) {
-        for path in &self.losses {
-            self.notes.with_duplicates().print_line(&format!(
-                "warning: {} was replaced or removed before its last record was appended: if it was rotated, pass \
-                 the rotated file too, or its directory",
-                escape_control(path)
-            ));
-        }
-    }
-
-    /// Fails if a record is lost, or if one waits although the options say that none may.
-    pub(crate) fn ensure_nothing_left(&self) -> CommandResult<()> {
-        const COMPLETE_HINT: &str = "if the files are finished when the command runs, add --complete";
-        if !self.losses.is_empty() {
-            let message = format!("the end of {} was not appended", list_names(&self.notes, &self.losses));
-            let failure = CommandError::new(Exit::Incomplete, message);
-            return Err(if self.options.is_complete { failure } else { failure.hint(COMPLETE_HINT) });
-        }
-
-        let waiting = self.waiting();
-        if waiting.is_empty() || !(self.options.is_strict || self.options.is_complete) {
-            return Ok(());
-        }
-        let message = format!("the end of {} waits for a later run", list_names(&self.notes, &waiting));
-        let has_open_record = self.planned.iter().any(|(input, _)| input.has_open_record);
-        let hint =
-            if has_open_record { COMPLETE_HINT } else { "run the command again when the files are written" };
-        Err(CommandError::new(Exit::Incomplete, message).hint(hint))
-    }
-
-    /// Prints why each refused file is refused, and fails if there is one.
-    pub(crate) fn ensure_none_refused(&self) -> CommandResult<()> {
-        ensure_none_refused(&self.planned, &self.options, &self.notes)
-    }
+    Err(CommandError::new(Exit::Locked, "other loads of the same files keep overtaking this one"))
 }

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use cli::process::input::open;
 use rustix::process::{Resource, getrlimit};
 
+use crate::load::file_id::{FileId, REMOVED_AFTER, time_since_change};
 use crate::load::files::Listing;
-use crate::load::input::{FileId, REMOVED_AFTER, time_since_change};
 
 /// The most files that are open. At most half of the process's limit is used.
 const OPEN_FILES_MAX: u64 = 1000;
@@ -44,8 +44,7 @@ impl OpenFiles {
         let mut before = std::mem::take(&mut self.listed);
         files.sort_by_key(|((_, modified), _)| std::cmp::Reverse(*modified));
 
-        let limit = OPEN_FILES_MAX.min(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / 2);
-        let room = usize::try_from(limit).unwrap_or(0).saturating_sub(self.removed.len());
+        let room = open_files_max().saturating_sub(self.removed.len());
         for ((id, _), path) in files {
             let held = before.remove(&id).or_else(|| self.removed.remove(&id));
             if self.listed.len() >= room || self.listed.contains_key(&id) {
@@ -60,6 +59,18 @@ impl OpenFiles {
             }
         }
         self.removed.extend(before);
+    }
+
+    /// Opens the files that have left the directory before this process began. Each has the path under which it was
+    /// followed, and then its present one.
+    pub(crate) fn adopt(&mut self, moved: Vec<(PathBuf, PathBuf)>) {
+        for (followed, present) in moved.into_iter().take(open_files_max() / 2) {
+            if let Ok(file) = open(&present)
+                && let Ok(metadata) = file.metadata()
+            {
+                self.removed.insert(FileId::of(&metadata), (followed, Arc::new(file)));
+            }
+        }
     }
 
     /// Returns the files that are gone, in the order of their paths.
@@ -89,4 +100,9 @@ impl OpenFiles {
             self.removed.remove(&file.id);
         }
     }
+}
+
+fn open_files_max() -> usize {
+    let limit = OPEN_FILES_MAX.min(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / 2);
+    usize::try_from(limit).unwrap_or(0)
 }

@@ -23,19 +23,32 @@ pub(crate) struct LoadOptions {
     pub(super) filename: Option<String>,
     pub(super) mode: Mode,
     pub(super) parse: Option<ParseOption>,
+    /// Whether the command is run again and again, on files that programs may still write.
+    pub(super) resumes: bool,
     pub(super) follows: bool,
     pub(super) is_complete: bool,
-    pub(super) is_strict: bool,
+    pub(super) strictness: Strictness,
+    pub(crate) is_table_only: bool,
     pub(super) is_dry_run: bool,
 }
 
 /// What happens to the files that the stream knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mode {
-    AppendAgain,
-    Resume,
-    /// Like `Resume`, but a doubtful file counts as the known one.
-    ResumeAsKnown,
+    /// The records that it has are skipped, and a doubtful file is refused.
+    Once,
+    /// Like `Once`, but a doubtful file counts as the known one.
+    AsKnown,
+    Again,
+}
+
+/// Which input is refused if the table would not show it as it is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Strictness {
+    Lenient,
+    Files,
+    /// Pipes too, and JSON with other keys than the table's.
+    All,
 }
 
 /// The argument of `--parse`.
@@ -57,6 +70,13 @@ impl ParseOption {
 
 impl LoadOptions {
     pub(crate) fn new(arguments: &AppendArguments) -> CommandResult<LoadOptions> {
+        if let Some(dir) = arguments.files.iter().find(|path| arguments.as_known && path.is_dir()) {
+            return Err(CommandError::usage(format!(
+                "--as-known takes no directory, such as {}",
+                dir.display()
+            ))
+            .hint("name the refused files, so that no new one is skipped"));
+        }
         let text = &arguments.text;
         let csv = CsvOptions {
             delimiter: text.delimiter,
@@ -79,34 +99,50 @@ impl LoadOptions {
             },
             like: arguments.like.clone(),
             filename: arguments.filename.clone(),
-            mode: match (arguments.resume || arguments.follow, arguments.as_known) {
-                (false, _) => Mode::AppendAgain,
-                (true, false) => Mode::Resume,
-                (true, true) => Mode::ResumeAsKnown,
+            mode: match (arguments.again, arguments.as_known) {
+                (true, _) => Mode::Again,
+                (false, false) => Mode::Once,
+                (false, true) => Mode::AsKnown,
             },
+            resumes: arguments.resume || arguments.follow,
             parse: text.parse.as_deref().map(ParseOption::new).transpose()?,
             follows: arguments.follow,
             is_complete: arguments.complete,
-            is_strict: arguments.strict,
+            strictness: match (arguments.lenient || arguments.follow, arguments.strict) {
+                (true, _) => Strictness::Lenient,
+                (false, false) => Strictness::Files,
+                (false, true) => Strictness::All,
+            },
+            is_table_only: arguments.table_only,
             is_dry_run: arguments.dry_run,
         })
     }
 
-    pub(super) fn resumes(&self) -> bool {
-        self.mode != Mode::AppendAgain
+    pub(crate) fn skips_known(&self) -> bool {
+        self.mode != Mode::Again
     }
 
-    /// Returns whether all records are compared with the table before the first one is sent.
+    pub(super) fn is_strict(&self) -> bool {
+        self.strictness != Strictness::Lenient
+    }
+
+    /// Returns whether all records of files are compared with the table before the first one is sent.
     pub(super) fn needs_trial(&self) -> bool {
-        self.is_strict || self.is_dry_run
+        self.is_strict() || self.is_dry_run
     }
 
-    /// Returns the stream and a file, as the last words of a command.
-    pub(super) fn arguments_for(&self, path: &Path) -> String {
+    /// Returns whether a pipe is saved to a file first, to be checked like one.
+    pub(super) fn spools_pipes(&self) -> bool {
+        self.strictness == Strictness::All || self.is_dry_run
+    }
+
+    /// Returns the command that loads one file with a further `option`, for a hint.
+    pub(super) fn command_with(&self, option: &str, path: &Path) -> String {
+        let resume = if self.resumes { "--resume " } else { "" };
         let path = path.to_string_lossy();
         let dashes =
             if self.stream.starts_with('-') || (path.starts_with('-') && path != "-") { "-- " } else { "" };
-        format!("{dashes}{} {}", shell_word(&self.stream), shell_word(&*path))
+        format!("loghold append {resume}{option} {dashes}{} {}", shell_word(&self.stream), shell_word(&*path))
     }
 
     /// Returns the format of a file, as far as the options and its name tell.

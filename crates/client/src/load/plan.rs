@@ -20,55 +20,66 @@ use crate::client::ApiClient;
 use crate::load::cache::FileCache;
 use crate::load::columns::Columns;
 use crate::load::comparison::{Comparer, Extent};
+use crate::load::earlier::EarlierFiles;
 use crate::load::files::{ListedFile, Listing, is_named_parquet};
+use crate::load::hashing::Fingerprint;
 use crate::load::identity::Split;
 use crate::load::input::Input;
-use crate::load::known::KnownFiles;
-use crate::load::losses::find_losses;
-use crate::load::matching::{Fingerprint, Match, Matching};
+use crate::load::known::{EntryId, KnownFiles};
+use crate::load::losses::{Losses, find_losses};
+use crate::load::matching::{Match, Matching};
 use crate::load::open_files::RemovedFile;
-use crate::load::options::{LoadOptions, ParseOption};
+use crate::load::options::{LoadOptions, Mode, ParseOption};
 use crate::load::path_values::PartitionTypes;
-use crate::load::progress::{Planner, Step};
+use crate::load::pipe;
+use crate::load::planner::Planner;
+use crate::load::prepared::Load;
+use crate::load::step::Step;
 use crate::load::survey::{LastFile, Surveyor};
 use crate::load::text::TextSurvey;
-use crate::load::{Load, pipe};
 use crate::parquet::ParquetLoad;
 
 pub(super) struct Plan {
     pub(super) load: Load,
     pub(super) labels: Vec<LabelRequest>,
-    /// The top-level keys of its JSON, if a trial needs them.
+    /// The top-level keys of its JSON, in quotes.
     pub(super) keys: BTreeSet<Vec<u8>>,
-    /// Whether the stream has forgotten files.
-    pub(super) is_incomplete: bool,
+    pub(super) consumers: Vec<String>,
+    /// Whether the stream has forgotten files, and nothing tells which.
+    pub(super) may_repeat_forgotten: bool,
 }
 
-/// `spools` has the pipes that an earlier attempt has saved.
+/// What the earlier attempts to plan a load have left.
+#[derive(Debug, Default)]
+pub(super) struct Attempts {
+    /// The pipes that they have saved.
+    spools: BTreeMap<PathBuf, Arc<File>>,
+    /// The files that do not fit the table.
+    pub(super) refused: BTreeMap<PathBuf, CommandError>,
+}
+
 pub(super) fn plan(
     client: &ApiClient,
     runtime: &Handle,
     options: &LoadOptions,
-    spools: &mut BTreeMap<PathBuf, Arc<File>>,
+    attempts: &mut Attempts,
     cache: &mut FileCache,
 ) -> CommandResult<Plan> {
     let notes = &client.notes;
-    let mut planned = inspect(options, notes, spools, &cache.removed)?;
+    let mut planned = inspect(options, notes, &mut attempts.spools, &cache.removed)?;
     // The list comes first, so that no label describes a later version of a file than the one that is hashed.
-    let report = runtime.block_on(fetch_known(client, options, &planned))?;
-    let is_tracked = report.is_some();
-    let known = report.map_or_default(KnownFiles::from);
+    let known = KnownFiles::from(runtime.block_on(fetch_known(client, options, &planned))?);
     let mut files = hash(&mut planned, &known, cache, options, notes)?;
     skip_needless_removed_files(&mut planned, &mut files, &known, options);
-    let matching = Matching::new(&known, &files, options.resumes());
+    let matching = Matching::new(&known, &files, options);
     let mut steps = Planner::new(options, &known, &matching);
 
-    let has_parquet =
-        planned.iter().any(|(input, _)| input.file.as_ref().is_some_and(|file| file.is_parquet));
+    let inputs: Vec<&Input> = planned.iter().map(|(input, _)| input).collect();
+    let has_parquet = inputs.iter().any(|input| input.file.as_ref().is_some_and(|file| file.is_parquet));
     if options.like.is_some() && !has_parquet {
         return Err(CommandError::usage("--like needs a Parquet file"));
     }
-    let mut columns = Columns::new(client, runtime, options, has_parquet);
+    let mut columns = Columns::new(client, runtime, options, &inputs);
     let mut parquet = runtime.block_on(ParquetLoad::new(client, options.like.as_deref()))?;
     let is_named_data =
         |input: &Input| matches!(input.format, Format::Json | Format::Csv) || is_named_parquet(&input.path);
@@ -77,29 +88,16 @@ pub(super) fn plan(
         notes,
         columns: &mut columns,
         parquet: &mut parquet,
-        has_named_data: planned.iter().any(|(input, _)| input.is_from_directory && is_named_data(input)),
+        has_named_data: inputs.iter().any(|input| input.is_from_directory && is_named_data(input)),
         keys: BTreeSet::new(),
         cache,
+        earlier: if options.skips_known() { EarlierFiles::of(&known) } else { EarlierFiles::default() },
+        has_known_files: options.skips_known() && known.oldest_first().len() > 0,
         comparer: Comparer::default(),
         text: TextSurvey::default(),
         last: LastFile::default(),
     };
-
-    for (index, ((input, step), file)) in planned.iter_mut().zip(&files).enumerate() {
-        let Some(file) = file else { continue };
-        let found = matching.of(index);
-        if let Some(delayed) = surveyor.cache.delayed_step(input, Some(&found)) {
-            *step = delayed;
-            continue;
-        }
-        let began = Clock::system().monotonic();
-        *step = plan_file(input, file, found.clone(), &mut steps, &mut surveyor)?;
-        input.read_time += Clock::system().monotonic().saturating_sub(began);
-        surveyor.cache.back_off(input, Some(&found), step);
-        if !is_tracked && step.sends() {
-            *step = Step::Untracked;
-        }
-    }
+    plan_files(&mut planned, &files, &matching, attempts, &mut steps, &mut surveyor)?;
 
     let Surveyor { keys, mut comparer, text, .. } = surveyor;
     cache.keep(planned.iter().map(|(input, _)| input));
@@ -109,18 +107,94 @@ pub(super) fn plan(
     }
     comparer.print_notes(notes);
     let line_pin = text.finish(comparer.text_column.map(|found| cache.text_column(found)), options, notes);
-    let losses = if options.resumes() {
-        steps.report(find_losses(&planned, &files, &known, &matching, options))
-    } else {
-        Vec::new()
-    };
-
     parquet.finish_validation(notes);
     columns.plan_added(Some(&parquet))?;
-    let labels = if is_tracked { steps.finish() } else { Vec::new() };
-    let columns = Mutex::new(columns);
-    let load = Load { options: options.clone(), notes: notes.clone(), planned, columns, line_pin, losses };
-    Ok(Plan { load, labels, keys, is_incomplete: known.is_incomplete })
+
+    let losses = if options.resumes {
+        find_losses(&planned, &files, &known, &matching, options)
+    } else {
+        Losses::default()
+    };
+    for id in losses.to_close {
+        steps.labels.close(known.get(id));
+    }
+    let path_of = |id: &EntryId| known.get(*id).path().unwrap_or_default().to_owned();
+    let vanished = losses.followed.iter().filter(|_| !cache.has_seen_files);
+    let load = Load {
+        options: options.clone(),
+        notes: notes.clone(),
+        planned,
+        columns: Mutex::new(columns),
+        line_pin,
+        losses: losses.unsent.iter().map(path_of).collect(),
+        vanished: vanished.map(|id| (path_of(id), known.get(*id).progress.records)).collect(),
+        is_checked: false,
+    };
+    Ok(Plan {
+        load,
+        labels: steps.labels.finish(&matching),
+        keys,
+        consumers: known.consumers.clone(),
+        may_repeat_forgotten: options.skips_known()
+            && known.is_incomplete
+            && known.forgotten_before().is_none(),
+    })
+}
+
+/// Gives each hashed file its step.
+fn plan_files(
+    planned: &mut [(Input, Step)],
+    files: &[Option<Fingerprint>],
+    matching: &Matching<'_>,
+    attempts: &Attempts,
+    steps: &mut Planner<'_>,
+    surveyor: &mut Surveyor<'_>,
+) -> CommandResult<()> {
+    let options = surveyor.options;
+    // The stream would forget the first of these before their records are sent.
+    let is_new = |index: &usize| matching.of(*index) == Match::New;
+    let mut excess = (0..files.len()).filter(is_new).count().saturating_sub(Sources::REMEMBERED);
+    for (index, ((input, step), file)) in planned.iter_mut().zip(files).enumerate() {
+        let Some(file) = file else { continue };
+        let found = matching.of(index);
+        if let Some(failure) = attempts.refused.get(&input.path) {
+            *step = Step::Invalid(failure.clone());
+            continue;
+        }
+        if let Some(delayed) = surveyor.cache.delayed_step(input, Some(&found)) {
+            *step = delayed;
+            continue;
+        }
+
+        let began = Clock::system().monotonic();
+        let labels_before = steps.labels.count();
+        *step = if input.is_transient(options) {
+            plan_transient(input, surveyor)?
+        } else {
+            plan_file(input, file, found.clone(), steps, surveyor)?
+        };
+        input.read_time += Clock::system().monotonic().saturating_sub(began);
+        surveyor.cache.back_off(input, Some(&found), step);
+
+        if let Some(labelled) = steps.labelled.take().filter(|_| step.sends() && options.skips_known()) {
+            surveyor.earlier.add(labelled);
+        }
+        if excess > 0 && found == Match::New && step.sends() {
+            steps.labels.take_back(labels_before);
+            *step = Step::Untracked;
+            excess -= 1;
+        }
+    }
+    Ok(())
+}
+
+/// A saved pipe is checked like a file, but the stream does not remember it.
+fn plan_transient(input: &mut Input, surveyor: &mut Surveyor<'_>) -> CommandResult<Step> {
+    if surveyor.survey(input, None)?.records == 0 {
+        return Ok(Step::Nothing);
+    }
+    surveyor.add_columns(input, Extent::WholeFile)?;
+    Ok(Step::Untracked)
 }
 
 fn plan_file(
@@ -130,7 +204,7 @@ fn plan_file(
     steps: &mut Planner<'_>,
     surveyor: &mut Surveyor<'_>,
 ) -> CommandResult<Step> {
-    let labels_before = steps.label_count();
+    let labels_before = steps.labels.count();
     let planned = step_with_mixed_lines(input, file, found, steps, surveyor).and_then(|step| {
         let is_part = matches!(&step, Step::Send { numbers, .. } if numbers.start > 0);
         if step.sends() {
@@ -139,7 +213,7 @@ fn plan_file(
         Ok(step)
     });
     planned.or_else(|failure| {
-        steps.take_back_labels(labels_before);
+        steps.labels.take_back(labels_before);
         step_after(failure, input, surveyor.options)
     })
 }
@@ -231,11 +305,11 @@ fn inspect(
         let mut step = Step::Untracked;
         if let Some(failure) = failure.or_else(|| input.inspect(spools.get(&input.path).cloned()).err()) {
             step = step_after(failure, &input, options)?;
-        } else if input.file.is_none() && options.resumes() {
-            return Err(CommandError::usage(format!("--resume needs files, and {} is a pipe", input.name())).hint(
+        } else if input.file.is_none() && (options.resumes || options.mode == Mode::AsKnown) {
+            return Err(CommandError::usage(format!("--resume and --as-known need files, and {} is a pipe", input.name())).hint(
                 "a pipe cannot be identified before it is read: save the data to a file, which may be compressed",
             ));
-        } else if input.file.is_none() && options.needs_trial() {
+        } else if input.file.is_none() && options.spools_pipes() {
             let spool = Arc::new(pipe::spool(&input)?);
             spools.insert(input.path.clone(), Arc::clone(&spool));
             input.inspect(Some(spool))?;
@@ -245,28 +319,27 @@ fn inspect(
     Ok(planned)
 }
 
-/// Returns the files that the stream remembers, or `None` if this load cannot store its progress. That is an error if it
-/// resumes.
+/// Returns the files that the stream remembers, unless the load has only pipes.
 async fn fetch_known(
     client: &ApiClient,
     options: &LoadOptions,
     inputs: &[(Input, Step)],
-) -> CommandResult<Option<SourcesReport>> {
+) -> CommandResult<SourcesReport> {
     if inputs.len() > Sources::REMEMBERED {
-        let reason = format!("a stream tracks at most {}", counted(Sources::REMEMBERED, "file"));
-        if options.resumes() {
-            return Err(CommandError::usage(format!("{reason}, and this load has {}", inputs.len())).hint(
-                "move the files that are loaded to another directory, or load them in several commands",
-            ));
+        let reason = format!("a stream remembers at most {}", counted(Sources::REMEMBERED, "file"));
+        if options.resumes {
+            return Err(CommandError::usage(format!("{reason}, and this load has {}", inputs.len()))
+                .hint("move the files that are loaded to another directory"));
         }
-        client.notes.note(&format!("{reason}, so this load cannot be resumed"));
-        return Ok(None);
+        client
+            .notes
+            .note(&format!("{reason}, so a later load refuses the first ones of this one: move them away"));
     }
     // A load that resumes also looks for files that are gone.
-    if !options.resumes() && inputs.iter().all(|(input, _)| input.file.is_none() || input.is_spooled()) {
-        return Ok(None);
+    if !options.resumes && inputs.iter().all(|(input, _)| input.is_transient(options)) {
+        return Ok(SourcesReport::default());
     }
-    client.get(&[&options.stream, "sources"]).await.map(Some)
+    client.get(&[&options.stream, "sources"]).await
 }
 
 fn hash(
@@ -314,7 +387,7 @@ fn step_after(failure: CommandError, input: &Input, options: &LoadOptions) -> Co
     let has_changed = ((input.is_from_directory || options.follows) && failure.exit == Exit::NotFound)
         || input.has_changed();
     let is_about_file = !matches!(failure.cause, Cause::Request | Cause::MissingScope | Cause::InvalidToken);
-    match options.resumes() {
+    match options.resumes {
         true if is_being_written || has_changed => Ok(Step::Wait),
         true if is_about_file => Ok(Step::Invalid(failure)),
         _ => Err(failure),

@@ -1,9 +1,23 @@
-//! What the names of two files say about each other: the suffixes that compression and log rotation add.
+//! What the names of two files say about each other: the suffixes that compression and log rotation add, and their
+//! `key=value` directories.
 
 use intake::Compression;
 
 /// The number of a rotated file, as in `app.log.12`, has at most so many digits. More are a date.
 const ROTATION_DIGITS_MAX: usize = 3;
+
+/// A date has at least so many digits. With fewer, `app-2.log` may be the log of another process than `app.log`.
+const DATE_DIGITS_MIN: usize = 8;
+
+pub(super) fn partition(path: &str) -> Vec<&str> {
+    path.rsplit('/').skip(1).filter(|directory| directory.contains('=')).collect()
+}
+
+/// Returns whether two paths give a key different values, so that equal records of their files are different rows.
+pub(super) fn is_other_partition(one: &str, other: &str) -> bool {
+    let values = |path| partition(path).into_iter().filter_map(|directory| directory.split_once('='));
+    values(one).any(|(key, value)| values(other).any(|own| own.0 == key && own.1 != value))
+}
 
 pub(super) fn without_compression(path: &str) -> &str {
     match path.rsplit_once('.') {
@@ -36,10 +50,19 @@ pub(super) fn paths_before_rotation(path: &str) -> Vec<String> {
     paths
 }
 
-/// Returns whether `name` is `original` with a number or a date after it, as in `app.log.1` and `app.log-20260301.gz`.
+/// Returns whether `name` is `original` with a number or a date after it, as in `app.log.1` and `app.log-20260301.gz`,
+/// or with a date before its extension, as in `app-2026-03-01.log`.
 pub(super) fn is_rotated_name(original: &str, name: &str) -> bool {
     let suffix = name.strip_prefix(original).unwrap_or_default();
-    matches!(suffix.as_bytes(), [b'.' | b'-' | b'_', b'0'..=b'9', ..])
+    let infix = original.rsplit_once('.').and_then(|(stem, extension)| {
+        without_compression(name).strip_prefix(stem)?.strip_suffix(extension)?.strip_suffix('.')
+    });
+    let is_number = |text: &str| matches!(text.as_bytes(), [b'.' | b'-' | b'_', b'0'..=b'9', ..]);
+    let is_date = |text: &str| {
+        text.bytes().filter(u8::is_ascii_digit).count() >= DATE_DIGITS_MIN
+            && text.bytes().all(|byte| byte.is_ascii_digit() || b".-_T".contains(&byte))
+    };
+    is_number(suffix) || infix.is_some_and(|infix| is_number(infix) && is_date(infix))
 }
 
 /// Returns whether compression or rotation explains a new path. Rotation may also change the directory.

@@ -5,22 +5,22 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use api::reports::column_plan::csv_header;
-use api::reports::columns::DECLARED_COLUMNS_MAX;
 use cli::process::exit::{Cause, CommandError, CommandResult};
 use cli::terminal::meter::ProgressMeter;
 use cli::terminal::notes::Notes;
-use intake::raw_json::entries;
-use intake::{ColumnTypes, Format};
+use intake::{ColumnTypes, FieldSplitter, Format};
 
 use crate::load::blocks::BLOCK_BYTES;
 use crate::load::cache::{FileCache, RECENT_DIGESTS_MAX};
+use crate::load::cells::{RowSamples, layout_of};
 use crate::load::columns::Columns;
 use crate::load::comparison::{Comparer, Extent};
+use crate::load::earlier::{EarlierFiles, Sightings};
 use crate::load::files::is_named_parquet;
 use crate::load::header::{Header, HeaderKind, KeyCounter};
 use crate::load::identity::{RecordHasher, Split};
 use crate::load::input::{Cursor, Input, Parsed, record_bytes_max};
-use crate::load::known::{Entry, KnownFiles};
+use crate::load::known::Entry;
 use crate::load::options::LoadOptions;
 use crate::load::path_values::Additions;
 use crate::load::text::TextSurvey;
@@ -36,8 +36,10 @@ pub(super) struct Survey {
     pub(super) known_digest: Option<u64>,
     /// What that digest would be if the last of those records had only its first lines.
     pub(super) shorter_digests: Vec<u64>,
-    /// The hashes of its records that are samples of known files.
-    pub(super) known_samples: BTreeSet<u64>,
+    pub(super) rows: RowSamples,
+    /// What a new file has of earlier ones.
+    pub(super) sightings: Sightings,
+    splitter: FieldSplitter,
     pub(super) header_bytes: u64,
     pub(super) splits_at_carriage_returns: bool,
 }
@@ -49,9 +51,12 @@ pub(super) struct Surveyor<'a> {
     pub(super) parquet: &'a mut ParquetLoad,
     /// Whether the command's directories have files whose names say that they are JSON, CSV or Parquet.
     pub(super) has_named_data: bool,
-    /// The top-level keys of JSON records, if they are needed.
+    /// The top-level keys of the new JSON records, in quotes.
     pub(super) keys: BTreeSet<Vec<u8>>,
     pub(super) cache: &'a mut FileCache,
+    pub(super) earlier: EarlierFiles,
+    /// Whether the stream has files. Any row of a new Parquet file may then be one of their samples.
+    pub(super) has_known_files: bool,
     pub(super) comparer: Comparer,
     pub(super) text: TextSurvey,
     pub(super) last: LastFile,
@@ -62,33 +67,33 @@ pub(super) struct Surveyor<'a> {
 pub(super) struct LastFile {
     csv_types: ColumnTypes,
     header: Header,
+    is_plain_text: bool,
     /// With `--follow`, the digest of its records after each of the last ones.
     digests: VecDeque<u64>,
 }
 
 impl Survey {
-    fn add(&mut self, record: &[u8], known: &KnownFiles, known_records: Option<u64>) {
-        if known_records == Some(self.records + 1) {
+    /// Adds the record at `position`, from 1. `known_records` is the length of the file's known version, if it has one.
+    fn add(&mut self, record: &[u8], position: u64, earlier: &EarlierFiles, known_records: Option<u64>) {
+        if position == 1 {
+            self.hasher.layout = layout_of(&mut self.splitter, self.split.format_name(), record);
+        }
+        if known_records == Some(position) {
             self.shorter_digests = self.hasher.digests_of_beginnings(record);
         }
         let hash = self.hasher.add(record);
-        self.records += 1;
-        if known_records == Some(self.records) {
+        self.records = position;
+        if known_records == Some(position) {
             self.known_digest = Some(self.hasher.digest);
-        } else if known_records.is_none() && !known.with_sample(hash).is_empty() {
-            self.known_samples.insert(hash);
+        } else if known_records.is_none() {
+            earlier.look_for((record, hash, position), &self.hasher, &mut self.splitter, &mut self.sightings);
         }
     }
 }
 
 impl Surveyor<'_> {
     /// Parses a file, and prints notes on how it is interpreted. `entry` is its known version.
-    pub(super) fn survey(
-        &mut self,
-        input: &mut Input,
-        known: &KnownFiles,
-        entry: Option<&Entry>,
-    ) -> CommandResult<Survey> {
+    pub(super) fn survey(&mut self, input: &mut Input, entry: Option<&Entry>) -> CommandResult<Survey> {
         let mut survey = Survey {
             split: Split { format: None, is_multiline: false, has_open_record: false },
             records: 0,
@@ -97,7 +102,9 @@ impl Surveyor<'_> {
                 .filter(|entry| entry.version.records == 0)
                 .map(|_| RecordHasher::default().digest),
             shorter_digests: Vec::new(),
-            known_samples: BTreeSet::new(),
+            rows: RowSamples::default(),
+            sightings: Sightings::default(),
+            splitter: FieldSplitter::default(),
             header_bytes: 0,
             splits_at_carriage_returns: false,
         };
@@ -106,14 +113,14 @@ impl Surveyor<'_> {
         let mut parquet = None;
         let mut start = None;
         if input.file.as_ref().is_some_and(|file| file.is_parquet) {
-            // A known file may have any of these rows as a sample.
-            let may_be_edited = entry.is_none() && self.options.resumes() && known.has_parquet();
-            let wanted = if may_be_edited { WantedRows::All } else { WantedRows::Sample };
-            parquet = Some(self.survey_parquet(input, known, wanted, &mut survey)?);
+            let wanted =
+                if entry.is_none() && self.has_known_files { WantedRows::All } else { WantedRows::Sample };
+            parquet = Some(self.survey_parquet(input, wanted, &mut survey)?);
         } else {
-            start = self.survey_text(input, known, entry, &mut survey)?;
+            start = self.survey_text(input, entry, &mut survey)?;
         }
 
+        survey.rows = survey.hasher.rows(&mut survey.splitter);
         input.has_open_record = survey.split.has_open_record;
         Surveyor::ensure_not_broken_parquet(input, &survey)?;
         if survey.records == 0 && !input.has_open_record && !self.options.follows {
@@ -123,6 +130,7 @@ impl Surveyor<'_> {
         input.parsed = Some(Parsed {
             records: survey.records,
             format_name,
+            is_plain_text: self.last.is_plain_text,
             csv_group: None,
             parquet,
             start,
@@ -133,7 +141,7 @@ impl Surveyor<'_> {
 
     /// Compares the columns of the file that was parsed last with the table's, and adds them. The file is sent.
     pub(super) fn add_columns(&mut self, input: &mut Input, extent: Extent) -> CommandResult<()> {
-        let LastFile { mut csv_types, mut header, digests } = std::mem::take(&mut self.last);
+        let LastFile { mut csv_types, mut header, digests, .. } = std::mem::take(&mut self.last);
         if !csv_types.is_empty() {
             self.columns.match_csv(input, &mut csv_types)?;
             header = Header::explicit(HeaderKind::Csv, csv_types.names_of_columns());
@@ -163,7 +171,6 @@ impl Surveyor<'_> {
     fn survey_parquet(
         &mut self,
         input: &mut Input,
-        known: &KnownFiles,
         wanted: WantedRows,
         survey: &mut Survey,
     ) -> CommandResult<ParquetFile> {
@@ -175,8 +182,8 @@ impl Surveyor<'_> {
         }
 
         let mut meter = ProgressMeter::new(self.notes, "checked");
-        let on_row = |record: &[u8], bytes_read| {
-            survey.add(record, known, None);
+        let on_row = |record: &[u8], position, bytes_read| {
+            survey.add(record, position, &self.earlier, None);
             meter.show(bytes_read, input.bytes(), String::new);
         };
         let match_header = &mut |paths| self.columns.match_header(paths);
@@ -195,12 +202,12 @@ impl Surveyor<'_> {
     fn survey_text(
         &mut self,
         input: &mut Input,
-        known: &KnownFiles,
         entry: Option<&Entry>,
         survey: &mut Survey,
     ) -> CommandResult<Option<Arc<Cursor>>> {
         let known_records = entry.map(|entry| entry.version.records);
-        let sent_records = entry.filter(|_| self.options.resumes()).map_or(0, |entry| entry.progress.records);
+        let sent_records =
+            entry.filter(|_| self.options.skips_known()).map_or(0, |entry| entry.progress.records);
         let precedes_known_end = |cursor: &Cursor| Some(cursor.hasher.records) < known_records;
         let is_read_alike =
             |cursor: &Cursor| cursor.format == input.format && cursor.is_multiline == input.is_multiline;
@@ -216,6 +223,8 @@ impl Surveyor<'_> {
             survey.records = cursor.hasher.records;
         }
         survey.header_bytes = records.offset();
+        survey.split.format = Some(format);
+        survey.splitter = records.field_splitter();
         let mut additions = Additions::default();
         if !is_csv {
             self.columns.match_path_values(input, &[])?;
@@ -229,7 +238,7 @@ impl Surveyor<'_> {
             let mut checkpoint = None;
             if records.offset() >= next_cursor_at {
                 next_cursor_at = records.offset() + BLOCK_BYTES;
-                checkpoint = self.options.resumes().then(|| records.checkpoint()).flatten();
+                checkpoint = self.options.resumes.then(|| records.checkpoint()).flatten();
                 meter.show(bytes_read.get(), input.bytes(), String::new);
             }
             let Some(record) = records.check_record().map_err(|error| input.parse_error(&error))? else {
@@ -245,7 +254,7 @@ impl Surveyor<'_> {
                 input.cursor = Some(cursor);
             }
 
-            survey.add(record, known, known_records);
+            survey.add(record, survey.records + 1, &self.earlier, known_records);
             additions.add_to(record).map_err(|error| input.parse_error(&error))?;
             if survey.records > sent_records {
                 self.add_recent(survey.hasher.digest);
@@ -253,9 +262,11 @@ impl Surveyor<'_> {
                     keys.add(record, format);
                 }
             }
-            if self.options.needs_trial() && !is_csv {
-                self.add_trial_keys(record);
-            }
+        }
+        if let Some(line) = records.cut_line().filter(|_| self.options.is_strict()) {
+            let message = "the last row has too few cells and no line break, so the file seems to be cut off";
+            return Err(CommandError::usage(format!("{}: line {line}: {message}", input.name()))
+                .hint("write or download it again; if that row is complete, add --lenient"));
         }
 
         for remark in input.remarks(&records) {
@@ -263,6 +274,8 @@ impl Surveyor<'_> {
         }
         survey.splits_at_carriage_returns = records.splits_at_carriage_returns();
         self.last.csv_types = records.column_types();
+        self.last.is_plain_text = format == Format::Lines && keys.has_only_text();
+        self.keys.extend(keys.keys().cloned());
         self.last.header = keys.finish();
         let is_multiline = input.is_multiline && format == Format::Lines;
         survey.split =
@@ -276,14 +289,6 @@ impl Surveyor<'_> {
                 self.last.digests.pop_front();
             }
             self.last.digests.push_back(digest);
-        }
-    }
-
-    fn add_trial_keys(&mut self, record: &[u8]) {
-        for entry in entries(record) {
-            if self.keys.len() < DECLARED_COLUMNS_MAX && !self.keys.contains(entry.key) {
-                self.keys.insert(entry.key.to_vec());
-            }
         }
     }
 

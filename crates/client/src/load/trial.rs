@@ -1,76 +1,61 @@
-//! What the table would make of a load: the report of `--dry-run`, the check of `--strict`, and which columns to widen.
+//! `Trial`: applies the table's rule to the records of a load, to find its misfits and the columns to widen.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 
-use cli::args::OutputFormat;
-use cli::process::exit::{CommandError, CommandResult, Exit};
-use cli::terminal::output::{escape_control, print, print_object, print_rows};
+use cli::process::exit::{CommandError, CommandResult};
 use host::locked;
+use intake::Format;
 use quantity::counted;
 use sealer::{DryRun, Kind, Pin, Shape, ShapedColumn};
-use serde::Serialize;
 
-use crate::load::Load;
-use crate::load::findings::refusal;
-use crate::load::progress::Step;
+use crate::load::input::Input;
+use crate::load::options::TEXT;
+use crate::load::prepared::Load;
+use crate::load::step::Step;
 use crate::parquet::listed;
+
+/// A promotion for some values can let others call for a further one: from a date to a timestamp, and to one with a zone.
+const PROMOTION_ROUNDS_MAX: usize = 3;
 
 #[derive(Debug)]
 pub(super) struct Trial {
     /// The table's columns before the load, and after it.
-    before: Shape,
-    after: Shape,
+    pub(super) before: Shape,
+    pub(super) after: Shape,
     /// The columns that need a wider type for the load.
     pub(super) widenings: Vec<(String, Kind)>,
-    /// For each input, how many records of the load precede it, and how many of its own are skipped.
-    starts: Vec<(u64, u64)>,
+    inputs: Vec<TriedInput>,
 }
 
-/// The output of `--dry-run`. The JSON field names are a stable interface.
-#[derive(Debug, Serialize)]
-struct PlanReport<'a> {
-    stream: &'a str,
-    /// The records that would be sent.
-    records: u64,
-    /// The values that would be in `_rest` or `_raw`, and in no column.
-    misfits: u64,
-    files: Vec<FileReport>,
-    columns: Vec<ColumnReport>,
-    notes: Vec<String>,
-}
-
-#[derive(Debug, Serialize)]
-struct FileReport {
-    path: String,
-    /// Null if the file is not parsed.
-    format: Option<String>,
-    records: u64,
+#[derive(Debug)]
+struct TriedInput {
+    /// How many records of the load precede it, and how many of its own are skipped.
+    records_before: u64,
     skipped: u64,
-    action: &'static str,
-    reason: Option<String>,
+    has_unfit_value: bool,
 }
 
-#[derive(Debug, Serialize)]
-struct ColumnReport {
-    path: String,
-    name: String,
-    /// Null for a column without a value and a type.
-    #[serde(rename = "type")]
-    kind: Option<String>,
-    /// Null for a new column.
-    type_before: Option<String>,
-    misfits: u64,
-    first_misfit: Option<String>,
+/// The records that a trial takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Records {
+    All,
+    /// Where the first pass has found a few that stand for all of a file, only those. If they fit, so does the file.
+    Representative,
 }
 
 impl Trial {
-    /// Applies the table's rule to all records that the load would send. `keys` has the top-level keys of its JSON, in
-    /// quotes. Returns `None` if the server is too old.
+    /// `keys` has the top-level keys of the load's JSON, in quotes. Returns `None` if the load needs no trial.
     pub(super) fn run(load: &Load, keys: &BTreeSet<Vec<u8>>) -> CommandResult<Option<Trial>> {
+        let options = &load.options;
         let columns = locked(&load.columns);
-        let keys = keys.iter().filter_map(|key| serde_json::from_slice(key).ok());
-        let Some(before) = columns.schema(keys)? else { return Ok(None) };
+        let mut widenings = columns.plan.widenings().to_vec();
+        let sends_files = load.planned.iter().any(|(input, step)| input.file.is_some() && step.sends());
+        if !(options.is_dry_run || (options.is_strict() && sends_files) || !widenings.is_empty()) {
+            return Ok(None);
+        }
+        let before = columns.schema(keys.iter().filter_map(|key| serde_json::from_slice(key).ok()))?;
         let new =
             columns.plan.new_columns().iter().filter(|column| {
                 columns.plan.get(&column.path).is_some_and(|found| found.obstacle.is_none())
@@ -79,56 +64,124 @@ impl Trial {
             new.filter_map(|column| Pin::guess(&column.path, column.kind.as_deref(), None).ok()).collect();
         before.position_guesses(&[], &mut pins);
         pins.extend(load.line_pin.clone());
-        let mut widenings = columns.plan.widenings().to_vec();
         drop(columns);
 
-        let (mut after, starts) = fold(load, &before, &pins)?;
-        let misfits = |shape: &Shape, path: &str| {
-            shape.columns().iter().find(|column| column.path == path).map_or(0, |column| column.misfits)
-        };
-        widenings.retain(|(path, _)| misfits(&after, path) > 0);
+        let is_shortened =
+            load.planned.iter().any(|(input, _)| representatives(load, input, &before).is_some());
+        if is_shortened && !options.is_dry_run && widenings.is_empty() {
+            let trial = Trial::of(load, &before, &pins, Records::Representative)?;
+            if !trial.inputs.iter().any(|input| input.has_unfit_value) {
+                return Ok(Some(trial));
+            }
+        }
+
+        let mut trial = Trial::of(load, &before, &pins, Records::All)?;
+        // Promotions do not count here, because a widening spares the table the time with misfits.
+        widenings.retain(|(path, _)| trial.misfits_of(path) > 0);
         // Each round drops the widenings that gain nothing, so that the result is that of the others.
         while !widenings.is_empty() {
             let wider = widenings
                 .iter()
                 .filter_map(|(path, kind)| Pin::guess(path, Some(&kind.to_string()), None).ok());
-            let widened = fold(load, &before, &pins.iter().cloned().chain(wider).collect::<Vec<_>>())?.0;
+            let with_wider: Vec<Pin> = pins.iter().cloned().chain(wider).collect();
+            let widened = Trial::of(load, &before, &with_wider, Records::All)?;
             let count = widenings.len();
-            widenings.retain(|(path, _)| misfits(&widened, path) < misfits(&after, path));
+            widenings.retain(|(path, _)| widened.misfits_of(path) < trial.misfits_of(path));
             if widenings.len() == count {
-                after = widened;
+                (trial, pins) = (widened, with_wider);
                 break;
             }
         }
-        Ok(Some(Trial { before, after, widenings, starts }))
+
+        // The server makes these by itself.
+        for _ in 0..PROMOTION_ROUNDS_MAX {
+            let promotions = trial.after.promotions_for_values();
+            if promotions.is_empty() {
+                break;
+            }
+            pins.extend(promotions);
+            trial = Trial::of(load, &before, &pins, Records::All)?;
+        }
+        Ok(Some(Trial { widenings, ..trial }))
     }
 
-    /// Fails if a value would be in no column.
+    fn of(load: &Load, before: &Shape, pins: &[Pin], wanted: Records) -> CommandResult<Trial> {
+        let mut run = DryRun::new(before.clone(), pins);
+        let mut records = 0;
+        let mut inputs = Vec::new();
+        for (input, step) in &load.planned {
+            let (records_before, unfit_before) = (records, run.unfit_values());
+            let mut add = |record: &[u8]| {
+                run.add(record);
+                records += 1;
+            };
+            // A pipe is read only when it is sent.
+            if input.file.is_some() && step.sends() {
+                match representatives(load, input, before).filter(|_| wanted == Records::Representative) {
+                    Some(representatives) => representatives.iter().for_each(|record| add(record)),
+                    None => match load.read(input, step, &Cell::new(0), |record, _| add(record)) {
+                        // It is left for the next run.
+                        Err(_) if load.options.resumes && input.has_changed() => {}
+                        result => result?,
+                    },
+                }
+            }
+            let skipped = if let Step::Send { numbers, .. } = step { numbers.start } else { 0 };
+            inputs.push(TriedInput {
+                records_before,
+                skipped,
+                has_unfit_value: run.unfit_values() > unfit_before,
+            });
+        }
+        Ok(Trial { before: before.clone(), after: run.finish(), widenings: Vec::new(), inputs })
+    }
+
+    fn misfits_of(&self, path: &str) -> u64 {
+        self.after.columns().iter().find(|column| column.path == path).map_or(0, |column| column.misfits)
+    }
+
+    /// Fails if the load is strict, and a value would be in no column.
     pub(super) fn ensure_all_fit(&self, load: &Load) -> CommandResult<()> {
         let misfits = self.after.misfits();
+        if !load.options.is_strict() {
+            return Ok(());
+        }
         if misfits == 0 {
             return self.rounding(load).map_or(Ok(()), |reason| {
-                Err(CommandError::usage(reason)
-                    .hint("pin its column as a decimal or as text, or as a double to accept that"))
+                Err(CommandError::usage(reason).hint(
+                    "pin its column as a decimal or as text; a pin as a double, or --lenient, accepts that",
+                ))
             });
         }
         let describe = |column: ShapedColumn| {
             let first = self.place_of(load, column.first_misfit?)?;
-            Some(format!(
-                "{} is {} ({}, the first in {first})",
-                column.path,
-                column.kind,
-                counted(column.misfits, "value")
-            ))
+            let values = counted(column.misfits, "value");
+            Some(format!("{} is {} ({values}, the first in {first})", column.path, column.kind))
         };
         let mut reasons: Vec<String> = self.after.columns().into_iter().filter_map(describe).collect();
         reasons.extend(self.notes(load));
-        Err(CommandError::usage(format!("{} would not fit the table: {}", counted(misfits, "value"), listed(reasons)))
-            .hint("correct the input, or change a column's type with `loghold stream pin`; without --strict, such values go to _rest"))
+        let message = format!("{} would not fit the table: {}", counted(misfits, "value"), listed(reasons));
+        Err(CommandError::usage(message).hint(
+            "correct the input, or choose the column's type with `loghold stream pin`; with --lenient, such values are \
+             NULL, and are kept in _rest",
+        ))
+    }
+
+    /// Returns each file with a value that does not fit, with the `failure` that describes them all.
+    pub(super) fn refusals(
+        &self,
+        load: &Load,
+        failure: CommandError,
+    ) -> impl Iterator<Item = (PathBuf, CommandError)> {
+        let unfit = load.planned.iter().zip(&self.inputs).filter(|(_, tried)| tried.has_unfit_value);
+        unfit.map(move |((input, _), _)| {
+            let message = format!("{}: {}", input.name(), failure.message);
+            (input.path.clone(), CommandError { message, ..failure.clone() })
+        })
     }
 
     /// Returns the notes on records and keys that would get no column. They count the records of the load.
-    fn notes(&self, load: &Load) -> Vec<String> {
+    pub(super) fn notes(&self, load: &Load) -> Vec<String> {
         let mut notes = self.after.notes_on_values(&load.options.stream);
         notes.extend(self.rounding(load));
         notes
@@ -140,135 +193,25 @@ impl Trial {
     }
 
     /// Returns the file of a record of the load, and its number there.
-    fn place_of(&self, load: &Load, record: u64) -> Option<String> {
-        let index = self.starts.partition_point(|(before, _)| *before < record).checked_sub(1)?;
-        let (before, skipped) = self.starts.get(index)?;
+    pub(super) fn place_of(&self, load: &Load, record: u64) -> Option<String> {
+        let index = self.inputs.partition_point(|input| input.records_before < record).checked_sub(1)?;
+        let TriedInput { records_before, skipped, .. } = self.inputs.get(index)?;
         let (input, _) = load.planned.get(index)?;
-        Some(format!("record {} of {}", record - before + skipped, input.name()))
-    }
-
-    pub(super) fn print(&self, load: &Load, format: OutputFormat) -> CommandResult<Exit> {
-        let files = file_reports(load);
-        let report = PlanReport {
-            stream: &load.options.stream,
-            records: files.iter().map(|file| file.records).sum(),
-            misfits: self.after.misfits(),
-            files,
-            columns: self.column_reports(load),
-            notes: self.notes(load),
-        };
-        if format != OutputFormat::Table {
-            return print_object(format, &report, Vec::new);
-        }
-
-        let or_dash = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
-        print_rows(format, &["FILE", "FORMAT", "TO SEND", "SKIPPED", "ACTION"], &report.files, |file| {
-            let counts = [file.records, file.skipped].map(|count| count.to_string());
-            [[file.path.clone(), or_dash(&file.format)].as_slice(), &counts, &[file.action.to_owned()]]
-                .concat()
-        })?;
-
-        print(|out| writeln!(out))?;
-        print_rows(
-            format,
-            &["COLUMN", "TYPE", "CHANGE", "MISFITS", "FIRST MISFIT"],
-            &report.columns,
-            |column| {
-                let change = match &column.type_before {
-                    None => "new".to_owned(),
-                    Some(before) if column.kind.as_ref() != Some(before) => format!("widened from {before}"),
-                    Some(_) => "-".to_owned(),
-                };
-                vec![
-                    column.name.clone(),
-                    or_dash(&column.kind),
-                    change,
-                    column.misfits.to_string(),
-                    or_dash(&column.first_misfit),
-                ]
-            },
-        )?;
-
-        print(|out| {
-            writeln!(out)?;
-            for note in &report.notes {
-                writeln!(out, "{}", escape_control(note))?;
-            }
-            let records = counted(report.records, "record");
-            let misfits = counted(report.misfits, "value");
-            writeln!(
-                out,
-                "would append {records} to {}; {misfits} would not fit",
-                escape_control(report.stream)
-            )
-        })
-    }
-
-    fn column_reports(&self, load: &Load) -> Vec<ColumnReport> {
-        let before = self.before.columns();
-        let report = |column: ShapedColumn| ColumnReport {
-            type_before: before.iter().find(|old| old.path == column.path).map(|old| old.kind.to_string()),
-            first_misfit: column.first_misfit.and_then(|record| self.place_of(load, record)),
-            kind: Some(column.kind.to_string()),
-            misfits: column.misfits,
-            path: column.path,
-            name: column.name,
-        };
-        let mut reports: Vec<ColumnReport> = self.after.columns().into_iter().map(report).collect();
-        for column in locked(&load.columns).plan.new_columns() {
-            if reports.iter().all(|report| report.path != column.path) {
-                let path = column.path.clone();
-                let kind = column.kind.clone();
-                reports.push(ColumnReport {
-                    name: path.clone(),
-                    path,
-                    kind,
-                    type_before: None,
-                    misfits: 0,
-                    first_misfit: None,
-                });
-            }
-        }
-        reports
+        Some(format!("record {} of {}", record - records_before + skipped, input.name()))
     }
 }
 
-fn fold(load: &Load, shape: &Shape, pins: &[Pin]) -> CommandResult<(Shape, Vec<(u64, u64)>)> {
-    let mut run = DryRun::new(shape.clone(), pins);
-    let mut records = 0;
-    let mut starts = Vec::new();
-    for (input, step) in &load.planned {
-        starts.push((records, if let Step::Send { numbers, .. } = step { numbers.start } else { 0 }));
-        // A pipe is read only when it is sent.
-        if input.file.is_some() {
-            load.read(input, step, &Cell::new(0), |record, _| {
-                run.add(record);
-                records += 1;
-            })?;
-        }
-    }
-    Ok((run.finish(), starts))
-}
-
-fn file_reports(load: &Load) -> Vec<FileReport> {
-    let mut reports = Vec::new();
-    for (input, step) in &load.planned {
-        let parsed = input.parsed.as_ref();
-        let (records, skipped, action) = match step {
-            Step::Untracked => (parsed.map_or(0, |parsed| parsed.records), 0, "append"),
-            Step::Send { numbers, .. } if numbers.is_empty() => (0, numbers.start, "skip"),
-            Step::Send { numbers, .. } => (
-                numbers.end - numbers.start,
-                numbers.start,
-                if numbers.start > 0 { "resume" } else { "append" },
-            ),
-            Step::Nothing | Step::Duplicate => (0, 0, "skip"),
-            Step::Wait => (0, 0, "wait"),
-            Step::Doubtful { .. } | Step::Invalid(_) => (0, 0, "refuse"),
-        };
-        let reason = refusal(input, step, &load.options).map(|failure| failure.message);
-        let format = parsed.map(|parsed| parsed.format_name.to_lowercase());
-        reports.push(FileReport { path: input.name(), format, records, skipped, action, reason });
-    }
-    reports
+/// Returns a few records that fit `table` only if all those of a file do, if its first pass has found such.
+fn representatives(load: &Load, input: &Input, table: &Shape) -> Option<Vec<Vec<u8>>> {
+    let parsed = input.parsed.as_ref()?;
+    let columns = locked(&load.columns);
+    let parses_lines = load.line_pin.is_some() || table.pin_at(TEXT).is_some();
+    let (records, format) = match (parsed.csv_group, &parsed.parquet) {
+        (Some(group), _) => (columns.representatives(group)?.to_vec(), Some(Format::Csv)),
+        (_, Some(_)) if columns.parquet_fits => (vec![b"{}".to_vec()], None),
+        _ if parsed.is_plain_text && !parses_lines => (vec![b"text".to_vec()], Some(Format::Lines)),
+        _ => return None,
+    };
+    let mut additions = columns.additions(input, format);
+    records.iter().map(|record| additions.add_to(record).ok().map(<[u8]>::to_vec)).collect()
 }

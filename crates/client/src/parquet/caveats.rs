@@ -109,6 +109,11 @@ impl Caveats {
         }
     }
 
+    pub(super) fn may_cause_misfits(&self) -> bool {
+        let causes = [Caveat::MixedTypes, Caveat::NotFinite, Caveat::YearOutOfRange, Caveat::Untyped];
+        self.0.keys().any(|caveat| causes.contains(caveat) || matches!(caveat, Caveat::Duration { .. }))
+    }
+
     pub(super) fn notes(&self) -> Vec<String> {
         let describe = |(column, values): (&String, &u64)| match values {
             0 => column.clone(),

@@ -40,7 +40,7 @@ pub(crate) use caveats::listed;
 pub(crate) use decoder::is_parquet;
 pub(crate) use types::conflict_notes;
 
-/// The sample has the first so many rows, and then one in [`SAMPLE_STEP`].
+/// The sample has the first so many rows, then one in [`SAMPLE_STEP`], and the last.
 const SAMPLED_FIRST_ROWS: u64 = 1024;
 const SAMPLE_STEP: u64 = 64;
 
@@ -100,7 +100,8 @@ impl ParquetLoad {
         Ok(load)
     }
 
-    /// Validates all values of a file, and calls `on_record` with the `wanted` rows and the bytes read so far.
+    /// Validates all values of a file, and calls `on_record` with each `wanted` row, its position from 1, and the bytes read
+    /// so far.
     pub(crate) fn validate(
         &mut self,
         path: &Path,
@@ -108,7 +109,7 @@ impl ParquetLoad {
         record_bytes_max: usize,
         match_header: MatchHeader<'_>,
         wanted: WantedRows,
-        mut on_record: impl FnMut(&[u8], u64),
+        mut on_record: impl FnMut(&[u8], u64, u64),
     ) -> CommandResult<ParquetFile> {
         let (targets, fields, records) = Default::default();
         let source = self.source.clone();
@@ -125,11 +126,13 @@ impl ParquetLoad {
         validated.records = validated.each_batch(&decoder, |batch, rows_before, bytes_read| {
             let is_in_sample = |row: usize| {
                 let number = rows_before + row as u64;
-                number < SAMPLED_FIRST_ROWS || number.is_multiple_of(SAMPLE_STEP)
+                number < SAMPLED_FIRST_ROWS
+                    || number.is_multiple_of(SAMPLE_STEP)
+                    || number + 1 == decoder.rows()
             };
             let mut on_row = |row: usize, record: &[u8]| {
                 if wanted == WantedRows::All || is_in_sample(row) {
-                    on_record(record, bytes_read);
+                    on_record(record, rows_before + row as u64 + 1, bytes_read);
                 }
                 Ok(())
             };
@@ -169,6 +172,11 @@ impl ParquetLoad {
         for note in self.caveats.notes() {
             notes.note(&note);
         }
+    }
+
+    /// Returns whether the [columns](ParquetLoad::columns) hold all values of the files.
+    pub(crate) fn fits_own_types(&self) -> bool {
+        !self.has_export && !self.caveats.may_cause_misfits()
     }
 
     /// Returns the columns that the files need, in order.

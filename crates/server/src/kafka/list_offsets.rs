@@ -122,8 +122,10 @@ impl TimestampSearch {
         if let Some(base) = &topic.base {
             for segment in base.segments() {
                 if self.earliest_wanted().is_some_and(|wanted| wanted <= segment.timestamp_max) {
-                    for kept in
-                        base.read(segment)?.iter().filter(|kept| !unreadable.is_erased(kept.record.id))
+                    for kept in base
+                        .read(segment)?
+                        .iter()
+                        .filter(|kept| !unreadable.hides(kept.record.id, kept.record.type_no))
                     {
                         self.visit(topic, kept);
                     }
@@ -149,7 +151,8 @@ impl TimestampSearch {
                 return Ok(ControlFlow::Break(()));
             }
             let is_last = next.offset + 1 >= topic.offsets(next.partition).end;
-            let has_matched = !unreadable.is_erased(next.record.id) && self.visit(topic, next);
+            let has_matched =
+                !unreadable.hides(next.record.id, next.record.type_no) && self.visit(topic, next);
             if is_last {
                 self.end_search_in(next.partition);
             }

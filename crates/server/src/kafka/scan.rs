@@ -259,7 +259,7 @@ fn read_base(
             let index = cursor_by_partition.get(kept.partition as usize).copied().flatten();
             let cursor = index.and_then(|index| cursors.get_mut(index));
             match cursor.filter(|cursor| cursor.is_open && cursor.remaining.contains(&kept.offset)) {
-                Some(cursor) if !unreadable.is_erased(kept.record.id) => {
+                Some(cursor) if !unreadable.hides(kept.record.id, kept.record.type_no) => {
                     let epoch = epochs.epoch_of(kept.record.id);
                     let is_added = progress.add_record(cursor, kept.offset, epoch, kept.record);
                     cursor.is_open = is_added && !cursor.remaining.is_empty();
@@ -320,7 +320,7 @@ fn read_from(
                 && cursor.remaining.contains(&offset)
             {
                 let epoch = epochs.epoch_of(record.id);
-                let is_added = if unreadable.is_erased(record.id) {
+                let is_added = if unreadable.hides(record.id, record.type_no) {
                     progress.skip_erased(cursor, offset, epoch, record)
                 } else {
                     progress.add_record(cursor, offset, epoch, record)

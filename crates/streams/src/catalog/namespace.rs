@@ -259,8 +259,11 @@ impl Namespace {
         let namespace = Arc::clone(self);
         let name = name.to_owned();
         blocking(move || {
-            let dataset =
-                if let Contents::Live(output) = &namespace.contents { output.snapshot()? } else { sealed };
+            let dataset = if let Contents::Live(output) = &namespace.contents {
+                output.promoted_snapshot()?
+            } else {
+                sealed
+            };
             let exists = dataset.all_tables().any(|table| table == name);
             let result = if exists { convert(&namespace, name, dataset) } else { Ok(None) };
             drop(permit);

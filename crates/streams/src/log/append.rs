@@ -13,6 +13,9 @@ use crate::log::sources::SourcePart;
 /// The maximum number of records in one append. Each record has a memory overhead until the append is written.
 pub const RECORDS_MAX: usize = 2 << 20;
 
+/// The type of the records that a named stream has only for its table, and gives to no consumer.
+pub const TABLE_ONLY: TypeNo = TypeNo(u32::from_be_bytes(*b"TABL"));
+
 /// A request to append records to a log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Append {

@@ -5,13 +5,14 @@
 
 mod maintenance;
 mod polling;
+mod promotions;
 mod sealing;
 mod settings;
 mod status;
 
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
 use chunk_store::ManifestChain;
@@ -80,6 +81,8 @@ pub struct Output {
     /// The state of the periodic check that the chunks' data files exist in the store. Locked while a check runs.
     file_check: Mutex<FileCheck>,
     status: Mutex<OutputStatus>,
+    /// Notified when a column was promoted.
+    promoted: Condvar,
 }
 
 /// The queryable state (sealed chunks and unsealed records) of an `Output`. It is valid for one plan and one log.
@@ -110,6 +113,7 @@ impl Output {
             sealed: Notify::new(),
             file_check: Mutex::default(),
             status: Mutex::default(),
+            promoted: Condvar::new(),
         }
     }
 

@@ -99,6 +99,10 @@ impl Output {
         let table_status = live.table_status(log);
         locked(&self.status).record_poll(table_status.as_ref(), next_chunk, self.now());
 
+        if let Some(table_status) = &table_status {
+            self.request_promotions(&table_status.dataset);
+        }
+
         // A new dataset version may make maintenance due: another process may have sealed or compacted chunks, or
         // accepted a data loss.
         let version = table_status.map(|table_status| table_status.dataset.version());

@@ -56,6 +56,11 @@ pub trait PlanSource: fmt::Debug + Send + Sync {
     /// Closes the files of the store that this process keeps open, so that deleted ones free their space.
     fn close_files(&self) {}
 
+    /// Returns whether the sealer's task promotes the columns whose values call for that.
+    fn promotes_columns(&self) -> bool {
+        false
+    }
+
     /// Returns the guard that can abort a table rewrite for a pin (a type override).
     fn pin_guard(&self) -> Option<Arc<dyn PinGuard>> {
         None

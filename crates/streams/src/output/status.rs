@@ -53,6 +53,9 @@ pub(super) struct OutputStatus {
     /// When a background poll or a query began to wait for the store. `None` while neither waits.
     pub(super) waiting_since: Option<Duration>,
     pub(super) refreshed_at: Option<Duration>,
+    /// Since when the table has called for a promotion, and how many rewrites for one have ended.
+    pub(super) promotion_due_since: Option<Duration>,
+    pub(super) promotions_ended: u64,
     /// Whether a query has taken a snapshot since the cached manifests were last refreshed. If so, the next refresh
     /// comes sooner.
     pub(super) is_queried: bool,

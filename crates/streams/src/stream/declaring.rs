@@ -11,7 +11,7 @@ use crate::stream::NamedStream;
 use crate::stream::schema_health::Postponed;
 
 /// How long a rewrite for declared types waits after it was cancelled, or has met a damaged file.
-const REWRITE_RETRY_INTERVAL: Duration = Duration::from_mins(5);
+pub(super) const REWRITE_RETRY_INTERVAL: Duration = Duration::from_mins(5);
 
 /// Reports the state of columns, and changes nothing. The response also has their [excerpt](Shape::excerpt).
 #[derive(Clone, Debug)]
@@ -270,7 +270,7 @@ impl NamedStream {
         Ok(())
     }
 
-    fn apply_declared_pins(&self) -> Result<(), Error> {
+    pub(super) fn apply_declared_pins(&self) -> Result<(), Error> {
         self.prepare_sealing()?;
         let sealed = self.output.seal();
         self.roll_back_failed_pins(sealed.as_ref().err());

@@ -60,7 +60,9 @@ impl Stream {
             if !rules.is_empty() {
                 LogRetention::apply(&rules, &self.writer_for_trim()?)?;
             }
-            self.as_named().map_or(Ok(()), |named| named.trim_deleted_records())
+            let Some(named) = self.as_named() else { return Ok(()) };
+            named.trim_deleted_records()?;
+            named.release_table_only()
         };
         let mut result = Ok(());
         let crash = panic_error_of(|| result = apply());

@@ -8,12 +8,14 @@ mod health;
 mod kind;
 pub(crate) mod named;
 mod pinning;
+mod promotion;
 pub(crate) mod recovery;
 mod rows;
 pub(crate) mod schema_health;
 pub(crate) mod settings;
 pub(crate) mod stats;
 pub(crate) mod table;
+mod table_only;
 pub(crate) mod topics;
 
 use std::cmp::Reverse;

@@ -27,6 +27,7 @@ use crate::stream::deletion::requests::{ErasureRequest, Erasures};
 use crate::stream::pinning::PinControl;
 use crate::stream::recovery::alignment::IdAlignment;
 use crate::stream::schema_health::{Postponed, SchemaHealth};
+use crate::stream::table_only::TableOnlyRuns;
 use crate::stream::topics::compaction::Compaction;
 use crate::stream::topics::offsets::CommitLocks;
 use crate::stream::topics::readers::ActiveReaders;
@@ -70,6 +71,7 @@ pub(crate) struct NamedState {
     /// removal of this stream.
     is_current: OnceLock<bool>,
     pub(super) erasures: Erasures,
+    pub(super) table_only: Mutex<TableOnlyRuns>,
     pub(super) dead_files: DeadFiles,
     pub(super) alignment: IdAlignment,
     pub(super) pin_control: Arc<PinControl>,
@@ -96,6 +98,7 @@ impl NamedState {
             commit_locks: CommitLocks::default(),
             name: metadata.name.clone(),
             erasures: Erasures::new(&node.dir, &table),
+            table_only: Mutex::default(),
             dead_files: DeadFiles::default(),
             pin_control: Arc::new(PinControl::new(node)),
             schema_health: SchemaHealth::default(),
@@ -418,6 +421,10 @@ impl PlanSource for NamedState {
 
     fn close_files(&self) {
         self.node.cache.close_files();
+    }
+
+    fn promotes_columns(&self) -> bool {
+        true
     }
 
     fn pin_guard(&self) -> Option<Arc<dyn PinGuard>> {

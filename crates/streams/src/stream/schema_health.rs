@@ -38,6 +38,8 @@ struct State {
     /// Why a schema was last refused, whose rewrite cannot run.
     blocked: Option<(Duration, String)>,
     postponed: Option<Postponed>,
+    /// No value causes a promotion before this time, because the last one was stopped.
+    promotions_from: Duration,
 }
 
 #[derive(Debug)]
@@ -67,6 +69,14 @@ impl SchemaHealth {
 
     pub(super) fn set_postponed(&self, postponed: Option<Postponed>) {
         locked(&self.0).postponed = postponed;
+    }
+
+    pub(super) fn may_promote(&self, now: Duration) -> bool {
+        now >= locked(&self.0).promotions_from
+    }
+
+    pub(super) fn delay_promotions(&self, until: Duration) {
+        locked(&self.0).promotions_from = until;
     }
 
     pub(super) fn set_blocked(&self, blocked: Option<(Duration, String)>) {

@@ -116,6 +116,7 @@ impl NamedStream {
         let may_continue = self.state.node.config.if_claimed == IfClaimed::TakeOver && output.has_diverged();
         if (may_continue && self.continue_table().is_ok())
             || self.roll_back_failed_pins(output.sealer_failure().as_ref())
+            || (!matches!(next_step, NextStep::After(_)) && self.promote_columns())
         {
             next_step = NextStep::After(Duration::ZERO);
         }

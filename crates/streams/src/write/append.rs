@@ -7,7 +7,7 @@ use sealer::Envelope;
 use tokio::time::timeout;
 
 use crate::error::{Completion, Error};
-use crate::log::append::{Append, Appended, BodyFormat};
+use crate::log::append::{Append, Appended, BodyFormat, TABLE_ONLY};
 use crate::log::record_ref::RecordRef;
 use crate::log::sources::validate_parts;
 use crate::stream::Stream;
@@ -45,6 +45,11 @@ impl Change for Append {
                 "the type {} is reserved for records that have an envelope",
                 self.type_no
             )));
+        }
+        if is_named && self.type_no == TABLE_ONLY.0 && stream.is_some_and(Stream::is_compacted) {
+            return Err(Error::Invalid(
+                "a compacted topic takes no records that are only for its table: load them into another stream".to_owned(),
+            ));
         }
         validate_parts(self)?;
         if stream.is_some() {

@@ -21,11 +21,26 @@ pub struct ListSources;
 #[derive(Clone, Debug, Default)]
 pub struct SourceList {
     /// The sources that the stream remembers. Those that it would evict first come first.
-    pub sources: Vec<(SourceKey, SourceProgress, Option<FileLabel>)>,
+    pub sources: Vec<Source>,
     /// Whether the stream may have records of sources beyond those that are listed.
     pub is_incomplete: bool,
     /// Whether a recovery has lost the progress of any number of files, and no operator has dealt with that yet.
     pub is_progress_lost: bool,
+    /// The consumers and Kafka groups that would get the records of a load.
+    pub consumers: Vec<String>,
+}
+
+/// A source that a stream remembers.
+#[derive(Clone, Debug)]
+pub struct Source {
+    /// What identifies it.
+    pub key: SourceKey,
+    /// How far it was appended.
+    pub progress: SourceProgress,
+    /// The id of its last appended record, if that is known.
+    pub last_record: Option<TransId>,
+    /// What its client has stored about it.
+    pub label: Option<FileLabel>,
 }
 
 /// Where a source's file is, and what its client knows about it.
@@ -76,8 +91,17 @@ fn list_sources(stream: &NamedStream) -> Result<SourceList, Error> {
     log.sync()?;
     // Damage may have destroyed the progress in a batch whose records were sealed.
     let is_damaged = stream.log().damage_check(log.reader()).is_damaged()?;
-    let entry = |key| (key, sources.progress(&key), sources.label(&key).and_then(FileLabel::decode));
+    let last_spans: HashMap<SourceKey, SourceSpan> = sources.spans().map(|span| (span.key, span)).collect();
+    let entry = |key| Source {
+        key,
+        progress: sources.progress(&key),
+        // A span that was inherited, or that has other records in between, only bounds its ids.
+        last_record: last_spans.get(&key).and_then(|span| span.number_of(span.last).map(|_| span.last)),
+        label: sources.label(&key).and_then(FileLabel::decode),
+    };
+    let consumers = log.consumers()?.into_iter().map(|consumer| consumer.name);
     Ok(SourceList {
+        consumers: consumers.filter(|name| !stream.is_internal_consumer(name)).collect(),
         sources: sources.oldest_first().into_iter().map(entry).collect(),
         is_incomplete: sources.is_incomplete() || is_damaged,
         is_progress_lost: stream.state.metadata().setting(LOAD_PROGRESS).is_some(),

@@ -6,7 +6,7 @@ use budget::Reservation;
 use bytes::Bytes;
 use schemars::JsonSchema;
 use serde::Deserialize;
-use streams::{Append, BodyFormat, Target};
+use streams::{Append, BodyFormat, TABLE_ONLY, Target};
 
 use crate::http::ingest::acknowledgement::Acknowledgement;
 use crate::http::ingest::append_wait::AppendWait;
@@ -18,7 +18,7 @@ use crate::http::routing::headers::{IDEMPOTENCY_KEY, parse_header, single_header
 use crate::http::routing::intake;
 use crate::http::routing::intake::CONVERTED_BYTES_MAX;
 use crate::http::routing::parameters::{
-    DurabilityParam, EachParam, RecordParam, RecordTypeParam, SuccessStatusParam,
+    BoolParam, DurabilityParam, EachParam, RecordParam, RecordTypeParam, SuccessStatusParam, is_on,
 };
 use crate::http::state::ApiState;
 use crate::http::streams::log::{LogAppendParams, body_bytes_max};
@@ -36,6 +36,8 @@ pub(crate) struct AppendParams {
     behind: Option<RecordParam>,
     /// Append one record per element of the array at this path, such as Records, data.items or `streams[].values`
     each: Option<EachParam>,
+    /// Store the records in the table, and give them to no consumer
+    table_only: Option<BoolParam>,
     /// The success status code, for clients that treat 201 as an error; 204 has no body
     status: Option<SuccessStatusParam>,
 }
@@ -44,7 +46,7 @@ pub(crate) async fn append(call: RequestContext, params: AppendParams) -> Result
     // `{ call }` moves the request context, so that its unused fields are dropped now. Otherwise a slow upload would
     // keep the server state from before a configuration reload alive.
     let RequestContext { api, headers, body, client, stream, .. } = { call };
-    let AppendParams { type_no, durability, behind, each, status } = params;
+    let AppendParams { type_no, durability, behind, each, table_only, status } = params;
     let appended = async {
         let streams = api.streams();
         let key = single_header(&headers, IDEMPOTENCY_KEY)?.map(str::to_owned);
@@ -80,6 +82,14 @@ pub(crate) async fn append(call: RequestContext, params: AppendParams) -> Result
         let mut append = LogAppendParams { type_no, durability, behind }
             .reserve_and_build(&api, form, body, &mut reservation, key)
             .await?;
+        if is_on(table_only.as_ref()) {
+            if append.type_no != 0 || event_headers.is_some() {
+                return Err(Problem::invalid(
+                    "records that are only for the table have no type and no event headers",
+                ));
+            }
+            append.type_no = TABLE_ONLY.0;
+        }
         if let Some(event) = &event_headers {
             append = Box::pin(wrap_in_envelope(&api, append, event, &mut reservation)).await?;
         }

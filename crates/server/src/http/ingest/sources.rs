@@ -3,6 +3,7 @@
 use api::reports::sources::{LABELS_MAX, LabelRequest, LabelsRequest, LabelsResponse, SourcesReport};
 use streams::{LabelSources, ListSources, Target};
 
+use crate::auth::permissions::Scope;
 use crate::http::response::{Json, Problem};
 use crate::http::routing::body;
 use crate::http::routing::context::RequestContext;
@@ -11,13 +12,17 @@ use crate::http::routing::parameters::NoParams;
 const BODY_BYTES_MAX: usize = 8 << 20;
 
 /// A stream that does not exist yet has no files.
-pub(crate) async fn list(
-    RequestContext { api, stream, .. }: RequestContext,
-    _: NoParams,
-) -> Result<Json<SourcesReport>, Problem> {
+pub(crate) async fn list(call: RequestContext, _: NoParams) -> Result<Json<SourcesReport>, Problem> {
+    let may_read = call.ensure_scope(Scope::Read).is_ok();
+    let RequestContext { api, stream, .. } = call;
     api.streams().node_config().ok_or_else(Problem::no_streams)?;
     match api.streams().change(Target::Name(&stream.unwrap_or_default()), ListSources).await {
-        Ok(list) => Ok(Json(list.into())),
+        Ok(mut list) => {
+            if !may_read {
+                list.consumers.fill(String::new());
+            }
+            Ok(Json(list.into()))
+        }
         Err(streams::Error::NoStream(_)) => Ok(Json(SourcesReport::new())),
         Err(error) => Err(Problem::from(error).into_retryable()),
     }

@@ -151,14 +151,14 @@ impl RecordStream {
         is_skippable && self.follow.position().is_some()
     }
 
-    /// Writes a record, unless it is erased or filtered out by type. Returns false if the response must end.
+    /// Writes a record, unless it is hidden from readers, or filtered out by type. Returns false if the response must end.
     fn write_record(&mut self, record: &Record) -> bool {
         if !self.options.types.is_empty() && !self.options.types.contains(&record.type_no.0) {
             return true;
         }
         // Look up the erased records anew for every record, because an erasure may begin while this response is open.
         match self.stream.unreadable_records() {
-            Ok(unreadable) if unreadable.is_erased(record.id) => return true,
+            Ok(unreadable) if unreadable.hides(record.id, record.type_no) => return true,
             Ok(_) => {}
             Err(error) => {
                 self.send_problem(&error.into());

@@ -1,12 +1,13 @@
-//! `UnreadableRecords`: the ids of a log that are erased or lost. Readers, lag and retention all ask here.
+//! `UnreadableRecords`: the ids of a log that are erased, lost or only for the table. Readers, lag and retention all ask here.
 
 use std::ops::{Range, RangeInclusive};
 use std::sync::{Arc, OnceLock};
 
-use rtrans::{ConsumerStatus, TransId};
+use rtrans::{ConsumerStatus, TransId, TypeNo};
 
 use crate::error::Error;
 use crate::id_set::IdSet;
+use crate::log::append::TABLE_ONLY;
 use crate::log::damage::is_repaired;
 use crate::log::group_name::is_group_consumer;
 use crate::stream::NamedStream;
@@ -22,7 +23,11 @@ pub struct UnreadableRecords {
     pub(crate) erased: IdSet,
     /// The ranges that were given up or skipped, in order.
     pub(crate) lost: Vec<Range<TransId>>,
-    /// The union of both.
+    /// Those that were found so far. Readers go by the type of a record.
+    table_only: IdSet,
+    /// Whether the log is that of a named stream. In a single log, no type has a meaning.
+    is_named: bool,
+    /// The union of the three.
     all: IdSet,
     /// The log's first leader epoch, which changes when it is rolled back or replaced.
     epoch: i32,
@@ -32,7 +37,11 @@ pub struct UnreadableRecords {
 
 impl UnreadableRecords {
     /// Returns whether readers must skip this record, although the log returns it.
-    pub fn is_erased(&self, id: TransId) -> bool {
+    pub fn hides(&self, id: TransId, type_no: TypeNo) -> bool {
+        self.is_erased(id) || (self.is_named && type_no == TABLE_ONLY)
+    }
+
+    pub(crate) fn is_erased(&self, id: TransId) -> bool {
         self.erased.contains(id.get())
     }
 
@@ -68,7 +77,9 @@ impl UnreadableRecords {
 
     fn find_offsets(&self, topic: &Topic) -> Result<Vec<IdSet>, Error> {
         let mut partitions = vec![IdSet::default(); topic.partitions as usize];
-        for ids in &self.lost {
+        let table_only = self.table_only.within(topic.ids().start.get()..topic.ids().end.get());
+        let runs = table_only.runs().filter_map(|ids| Some(TransId::new(ids.start)?..TransId::new(ids.end)?));
+        for ids in self.lost.iter().cloned().chain(runs) {
             let before = topic.entry_at(ids.start)?;
             let after = topic.entry_at(ids.end)?;
             for (partition, offsets) in (0..).zip(&mut partitions) {
@@ -128,11 +139,20 @@ impl NamedStream {
         gaps.retain(|(first, _)| log.is_absent(*first) || !is_repaired(&log, *first));
         gaps.sort_unstable();
         let lost: Vec<_> = gaps.into_iter().map(|(first, last)| first..last.next()).collect();
-        let mut all = erased.clone();
+        let table_only = self.table_only_ids();
+        let mut all = erased.union(&table_only);
         for ids in &lost {
             all.insert_range(ids.start.get()..ids.end.get());
         }
-        let unreadable = UnreadableRecords { erased, lost, all, epoch, partitions: OnceLock::new() };
+        let unreadable = UnreadableRecords {
+            erased,
+            lost,
+            table_only,
+            is_named: true,
+            all,
+            epoch,
+            partitions: OnceLock::new(),
+        };
         Ok(Arc::clone(slot.get_or_init(|| Arc::new(unreadable))))
     }
 

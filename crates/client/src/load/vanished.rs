@@ -1,0 +1,93 @@
+//! Finds the files that have left their path while no follower ran. Rotation may have given them any name, so they are
+//! recognized by their inode and their content.
+
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+
+use api::reports::sources::SourcesReport;
+
+use crate::load::file_id::FileId;
+use crate::load::files::{Listing, sorted_entries};
+use crate::load::identity::{Inode, has_content, has_head};
+use crate::load::known::KnownFiles;
+use crate::load::options::LoadOptions;
+use crate::load::rotation::may_be_rotated;
+
+/// The paths that a follower is responsible for, without their links.
+#[derive(Debug)]
+pub(super) struct Followed {
+    /// Each with the name under which it is followed.
+    files: HashMap<PathBuf, PathBuf>,
+    directories: Vec<(PathBuf, PathBuf)>,
+}
+
+impl Followed {
+    pub(super) fn new<'a>(options: &LoadOptions, listed: impl Iterator<Item = &'a PathBuf>) -> Followed {
+        let resolve = |path: &PathBuf| Some((path.canonicalize().ok()?, path.clone()));
+        let directories = options.paths.iter().filter(|path| path.is_dir()).filter_map(resolve).collect();
+        Followed { files: listed.filter_map(resolve).collect(), directories }
+    }
+
+    /// Returns the name under which the path of a label is followed, if it is.
+    pub(super) fn name_of(&self, path: &str) -> Option<PathBuf> {
+        let path = Path::new(path);
+        let within =
+            |(resolved, given): &(PathBuf, PathBuf)| Some(given.join(path.strip_prefix(resolved).ok()?));
+        self.files.get(path).cloned().or_else(|| self.directories.iter().find_map(within))
+    }
+}
+
+/// Returns the name under which each such file was followed, and its present path. It is sought in its own directory, and in
+/// those directly below.
+pub(crate) fn find_vanished(report: SourcesReport, options: &LoadOptions) -> Vec<(PathBuf, PathBuf)> {
+    let listing = Listing::of(options).unwrap_or_default();
+    let followed = Followed::new(options, listing.files.iter().map(|file| &file.path));
+    let is_listed =
+        |id: FileId| listing.files.iter().any(|file| file.identity.is_some_and(|(own, _)| own == id));
+    let known = KnownFiles::from(report);
+    let mut neighbours = HashMap::new();
+    let mut found = Vec::new();
+    for (_, entry) in known.oldest_first() {
+        let Some((path, state)) =
+            entry.path().zip(entry.state.as_ref()).filter(|(_, state)| !state.is_closed())
+        else {
+            continue;
+        };
+        let Some((name, dir)) = followed.name_of(path).zip(Path::new(path).parent()) else { continue };
+        let content = &state.version.content;
+        let is_same_file =
+            Path::new(path).metadata().is_ok_and(|metadata| Inode::of(&metadata) == state.inode);
+        if is_same_file && has_head(Path::new(path), content) {
+            continue;
+        }
+        let candidates = neighbours.entry(dir).or_insert_with(|| {
+            let mut files = files_in(dir, 1);
+            files.retain(|(_, id, _)| !is_listed(*id));
+            files
+        });
+        let present = candidates.iter().find(|(other, _, inode)| {
+            (*inode == state.inode || may_be_rotated(path, &other.to_string_lossy()))
+                && has_content(other, content)
+        });
+        found.extend(present.map(|(present, ..)| (name, present.clone())));
+    }
+    // The newest are the likeliest to have unread lines.
+    found.reverse();
+    found
+}
+
+fn files_in(dir: &Path, depth: usize) -> Vec<(PathBuf, FileId, Inode)> {
+    let mut files = Vec::new();
+    for (_, entry) in sorted_entries(dir).unwrap_or_default() {
+        match entry.metadata() {
+            Ok(metadata) if metadata.is_file() => {
+                files.push((entry.path(), FileId::of(&metadata), Inode::of(&metadata)))
+            }
+            Ok(metadata) if metadata.is_dir() && depth > 0 => {
+                files.extend(files_in(&entry.path(), depth - 1))
+            }
+            _ => {}
+        }
+    }
+    files
+}
