@@ -142,7 +142,7 @@ Settings that affect only Kafka clients:
   batch-bytes          the maximum size of a producer batch
   unknown-schemas      refuse or accept a record whose schema id is unknown
 
-After a recovery has lost which files were loaded, load-progress=default lets append --resume send again.
+After a recovery has lost which files were loaded, load-progress=default lets append send new files again.
 
 Separate two limits with a comma. The value default reverts a setting to the server option of the same \
 name. Stream settings are saved in the stream's directory and in the store, so they survive a failover.

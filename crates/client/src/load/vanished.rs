@@ -81,10 +81,10 @@ fn files_in(dir: &Path, depth: usize) -> Vec<(PathBuf, FileId, Inode)> {
     for (_, entry) in sorted_entries(dir).unwrap_or_default() {
         match entry.metadata() {
             Ok(metadata) if metadata.is_file() => {
-                files.push((entry.path(), FileId::of(&metadata), Inode::of(&metadata)))
+                files.push((entry.path(), FileId::of(&metadata), Inode::of(&metadata)));
             }
             Ok(metadata) if metadata.is_dir() && depth > 0 => {
-                files.extend(files_in(&entry.path(), depth - 1))
+                files.extend(files_in(&entry.path(), depth - 1));
             }
             _ => {}
         }

@@ -37,10 +37,10 @@ impl NamedStream {
         let columns = promotions.iter().map(Pin::to_string).collect::<Vec<_>>().join(", ");
         match &result {
             Ok(()) => {
-                tracing::info!(stream = self.name(), "columns were promoted for their values: {columns}")
+                tracing::info!(stream = self.name(), "columns were promoted for their values: {columns}");
             }
             Err(error) => {
-                tracing::warn!(stream = self.name(), %error, "a promotion will be retried: {columns}")
+                tracing::warn!(stream = self.name(), %error, "a promotion will be retried: {columns}");
             }
         }
         result.is_ok()
