@@ -6,12 +6,14 @@ use crate::prove;
 pub(crate) const USAGE: &str = "\
 usage: cargo xtask COMMAND
 
-  test [--quick] [--skip-cargo-test] [--skip-external] [--no-install]
+  test [--quick] [--skip-lint] [--skip-cargo-test] [--skip-external] [--no-install]
         run the full test suite: linters, `cargo test`, the ignored Rust tests, and the external tests
-        --quick            only the Rust linters, `cargo test` and rustdoc
+        --quick            only the Rust linters and `cargo test`
+        --skip-lint        skip what `lint` does
         --skip-cargo-test  skip `cargo test`, for example if it has just passed
         --skip-external    skip the external tests if a program that they need is missing
         --no-install       install nothing; list what is missing
+  lint  run the linters of `test`, and meanwhile install what it needs
   install
         install what `test` needs, which `test` otherwise does itself
   package [--debug]
@@ -32,6 +34,8 @@ pub(crate) enum Command {
     Help,
     /// Run all checks and tests.
     Test(TestOptions),
+    /// Run the linters.
+    Lint,
     /// Install what the tests need.
     Install,
     /// Build the packages that people install.
@@ -50,6 +54,8 @@ pub(crate) enum Command {
 #[derive(Debug, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub(crate) struct TestOptions {
+    /// Skip the linters.
+    pub(crate) skips_lint: bool,
     /// Skip `cargo test`.
     pub(crate) skips_cargo_test: bool,
     /// Run no tests besides `cargo test`.
@@ -70,9 +76,10 @@ pub(crate) fn parse(arguments: &[String]) -> Result<Command, String> {
         }
         "test" => parse_test(rest).map(Command::Test),
         "package" if rest == ["--debug"] => Ok(Command::Package { is_debug: true }),
-        "install" | "tidy" | "package" if !rest.is_empty() => {
+        "lint" | "install" | "tidy" | "package" if !rest.is_empty() => {
             Err(format!("{name} does not take `{}`", rest.join(" ")))
         }
+        "lint" => Ok(Command::Lint),
         "install" => Ok(Command::Install),
         "tidy" => Ok(Command::Tidy),
         "package" => Ok(Command::Package { is_debug: false }),
@@ -103,6 +110,7 @@ fn parse_test(flags: &[String]) -> Result<TestOptions, String> {
     for flag in flags {
         match flag.as_str() {
             "--quick" => options.is_quick = true,
+            "--skip-lint" => options.skips_lint = true,
             "--skip-cargo-test" => options.skips_cargo_test = true,
             "--skip-external" => options.may_skip_external = true,
             "--no-install" => options.is_install_forbidden = true,

@@ -14,6 +14,7 @@ mod external;
     reason = "a development tool: it reads the real tree and removes its own build leftovers"
 )]
 mod files;
+mod lint;
 mod package;
 mod platforms;
 mod prerequisites;
@@ -49,6 +50,7 @@ fn main() -> ExitCode {
             Ok(())
         }
         Command::Test(options) => test::run(&options, &root),
+        Command::Lint => test::lint(&root),
         Command::Install => test::install(&root),
         Command::Package { is_debug } => package::run(&root, is_debug),
         Command::Tidy => tidy::run(&root),

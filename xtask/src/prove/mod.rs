@@ -11,7 +11,7 @@ use crate::external::{self, EXTERNAL_DIRECTORY, Program};
 use crate::prerequisites::{Gate, Toolbox, is_root};
 use crate::report::Report;
 use crate::steps::{Outcome, Steps};
-use crate::{platforms, rust_tests, tools};
+use crate::{lint, platforms, rust_tests, tools};
 
 mod parts;
 mod release;
@@ -128,7 +128,7 @@ impl Part {
             | Tests::External(_)
             | Tests::WithRelease(_)
             | Tests::Mounting(_) => Some(Gate::External),
-            Tests::Interface | Tests::Arm | Tests::Apple => None,
+            Tests::Interface | Tests::Rustdoc | Tests::Arm | Tests::Apple => None,
         }
     }
 
@@ -159,6 +159,7 @@ impl Part {
         match self.tests {
             _ if self.is_refused() => return Ok(Outcome::LeftOut("mounting requires root".to_owned())),
             Tests::Interface => return release::compare_interface(root, toolbox).map(|()| Outcome::Done),
+            Tests::Rustdoc => return lint::rustdoc(root).map(|()| Outcome::Done),
             Tests::Arm => return platforms::arm(root, toolbox).map(|()| Outcome::Done),
             Tests::Apple => return platforms::apple(root, toolbox).map(|()| Outcome::Done),
             Tests::Rust(filter) => command = nextest(filter),

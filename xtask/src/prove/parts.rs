@@ -40,6 +40,8 @@ pub(super) enum Tests {
     WithRelease(&'static str),
     /// A comparison of the released crates with those of the last release.
     Interface,
+    /// The API documentation.
+    Rustdoc,
     /// Builds for ARM Linux.
     Arm,
     /// Builds for Apple silicon.
@@ -63,6 +65,7 @@ pub(super) const SHORT: &[Part] = &[
         variables: &[],
     },
     Part { name: "repetitions of faults", minutes: 10, needs: &[], tests: Tests::Repeating, variables: &[] },
+    Part { name: "rustdoc", minutes: 5, needs: &[], tests: Tests::Rustdoc, variables: &[] },
     Part { name: "timers", minutes: 8, needs: &[], tests: Tests::Marked, variables: &[] },
     Part { name: "wall times", minutes: 2, needs: &[], tests: Tests::MarkedAlone, variables: &[] },
     Part { name: "large cases", minutes: 7, needs: &[], tests: Tests::Marked, variables: &[] },
