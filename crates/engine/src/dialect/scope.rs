@@ -76,7 +76,9 @@ pub(super) fn other_key<'n>(
     found: &str,
     siblings: impl Iterator<Item = &'n str>,
 ) -> Option<(String, String)> {
-    let other = (written != found).then(|| numbered_names(written, siblings).next())??;
+    // The column with the suffix `_1` has had the name, but not the key.
+    let mut others = numbered_names(written, siblings).filter(|name| !name.ends_with("_1"));
+    let other = (written != found).then(|| others.next())??;
     Some((
         format!("{written} is ambiguous: the keys {found} and {written} differ only in case"),
         format!("write {other} for the key {written}, or \"{found}\" for the key {found}"),

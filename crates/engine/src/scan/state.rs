@@ -182,10 +182,11 @@ impl Scan {
             ))
             .with_metadata_size_hint(Some(FOOTER_PREFETCH_BYTES))
             .with_page_index_policy(Some(index));
-        reader.fetch_metadata().await.map_err(|error| {
+        let footer = reader.fetch_metadata().await.map_err(|error| {
             let message = format!("cannot read the footer of the file {}: {error}", meta.location);
             DataFusionError::from(ParquetError::General(message))
-        })
+        })?;
+        Ok(self.table.renamed.apply_to(footer)?)
     }
 
     /// Estimates the memory for reading each row group of a file.

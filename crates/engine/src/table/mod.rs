@@ -1,7 +1,7 @@
 //! The `TableProvider` for the server's tables.
 //!
-//! Columns of files are matched with the table's schema by name, at every depth. That is correct because columns are
-//! never renamed: an older file can only lack columns, or have a long where the table now has a double. On the
+//! Columns of files are matched with the table's schema by name, at every depth. That is correct once `renamed` has
+//! seen a footer: an older file can only lack columns, or have a long where the table now has a double. On the
 //! `PostgreSQL` port, files can also have a decimal where the table has a long.
 
 mod adapter;
@@ -13,6 +13,7 @@ mod pruning;
 mod range_cache;
 mod readers;
 mod record_order;
+mod renamed;
 mod source;
 mod store;
 mod types;
@@ -49,6 +50,7 @@ pub(crate) use crate::table::readers::Footer;
 use crate::table::readers::Readers;
 use crate::table::record_order::record_ordering;
 pub(crate) use crate::table::record_order::{RECORD_COLUMN, RecordOrder, record_column};
+use crate::table::renamed::RenamedColumns;
 pub(crate) use crate::table::source::TableSource;
 use crate::table::store::{STORE_URL, ServerStore};
 use crate::table::types::BoundedLeaves;
@@ -73,6 +75,7 @@ pub(crate) struct ServerTable {
     /// The Iceberg field id of each column.
     field_ids: Vec<u32>,
     bounded: Arc<BoundedLeaves>,
+    renamed: Arc<RenamedColumns>,
     semantics: Semantics,
     uses_cache: bool,
     /// The pushed-down `ORDER BY _record LIMIT n`, if the query needs no other rows.
@@ -92,6 +95,7 @@ impl ServerTable {
             schema: Arc::new(Schema::new(fields)),
             field_ids: ids,
             bounded: Arc::new(types::bounded_leaves(&table.schema)),
+            renamed: Arc::new(RenamedColumns::of(&table.schema)),
             semantics,
             uses_cache: table.uses_cache,
             record_limit: None,
@@ -122,6 +126,7 @@ impl ServerTable {
             state.config().get_extension().ok_or_else(|| internal_datafusion_err!("no range cache"))?;
         Ok(TableSource {
             store: Arc::new(ServerStore { link: self.link.clone(), cache, downloaded_bytes: Count::new() }),
+            renamed: Arc::clone(&self.renamed),
             semantics: self.semantics,
             condition,
             uses_cache: self.uses_cache,

@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use datafusion::common::internal_datafusion_err;
 use datafusion::datasource::listing::PartitionedFile;
 use datafusion::datasource::physical_plan::ParquetFileReaderFactory;
 use datafusion::datasource::physical_plan::parquet::DefaultParquetFileReaderFactory;
@@ -17,6 +18,8 @@ use datafusion::parquet::file::metadata::ParquetMetaData;
 use datafusion::physical_plan::metrics::ExecutionPlanMetricsSet;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
+
+use crate::table::source::TableSource;
 
 type Reader = Box<dyn AsyncFileReader + Send>;
 
@@ -29,7 +32,8 @@ pub(super) struct Readers(pub(super) DefaultParquetFileReaderFactory);
 
 struct WithFooter {
     reader: Reader,
-    footer: Arc<ParquetMetaData>,
+    footer: Option<Arc<ParquetMetaData>>,
+    table: Arc<TableSource>,
 }
 
 impl ParquetFileReaderFactory for Readers {
@@ -41,11 +45,10 @@ impl ParquetFileReaderFactory for Readers {
         metrics: &ExecutionPlanMetricsSet,
     ) -> datafusion::error::Result<Reader> {
         let footer = file.extension::<Footer>().map(|footer| Arc::clone(&footer.0));
+        let table = file.extension::<Arc<TableSource>>().cloned();
+        let table = table.ok_or_else(|| internal_datafusion_err!("a file belongs to no table"))?;
         let reader = self.0.create_reader(partition, file, footer_bytes, metrics)?;
-        Ok(match footer {
-            Some(footer) => Box::new(WithFooter { reader, footer }),
-            None => reader,
-        })
+        Ok(Box::new(WithFooter { reader, footer, table }))
     }
 }
 
@@ -60,8 +63,11 @@ impl AsyncFileReader for WithFooter {
 
     fn get_metadata<'a>(
         &'a mut self,
-        _: Option<&'a ArrowReaderOptions>,
+        options: Option<&'a ArrowReaderOptions>,
     ) -> BoxFuture<'a, Result<Arc<ParquetMetaData>>> {
-        ready(Ok(Arc::clone(&self.footer))).boxed()
+        if let Some(footer) = &self.footer {
+            return ready(Ok(Arc::clone(footer))).boxed();
+        }
+        async move { self.table.renamed.apply_to(self.reader.get_metadata(options).await?) }.boxed()
     }
 }

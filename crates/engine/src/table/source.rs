@@ -6,12 +6,14 @@ use datafusion::datasource::physical_plan::{FileGroup, FileScanConfig};
 use datafusion::physical_expr::PhysicalExpr;
 
 use crate::semantics::Semantics;
+use crate::table::renamed::RenamedColumns;
 use crate::table::store::ServerStore;
 
 /// Each file of a scan has it as an extension, because those survive all of `DataFusion`'s rewrites.
 #[derive(Debug)]
 pub(crate) struct TableSource {
     pub(crate) store: Arc<ServerStore>,
+    pub(crate) renamed: Arc<RenamedColumns>,
     pub(crate) semantics: Semantics,
     /// What the query requires of the table's rows. It includes what the Parquet reader cannot evaluate, such as a function
     /// of a list. A filter directly above the scan applies those parts, so skipping rows by them changes no result.
