@@ -1,5 +1,6 @@
 """Engines read the Iceberg table in the bucket with their own credentials."""
 
+import itertools
 import json
 import pathlib
 import subprocess
@@ -10,15 +11,16 @@ from pyiceberg.table import StaticTable
 import bucket_tables
 from daemons import Member, three_members  # noqa: F401 - a fixture
 from engines import CHDB, HTTPFS
-from hold import RUN_SECONDS_MAX, environment, until
+from hold import RUN_SECONDS_MAX, environment, repetitions, until
 
 READER = pathlib.Path(bucket_tables.__file__).with_name("bucket_reader.py")
 
 
 def test_engines_agree_with_the_server_after_each_kind_of_change(members: list[Member]) -> None:
+    readers = itertools.cycle([(HTTPFS, ["duckdb", "pyiceberg", "polars"]), (CHDB, ["clickhouse"])])
     for stage, owner in bucket_tables.stages(members):
         access = owner.way.minio.variables() | {"AWS_EC2_METADATA_DISABLED": "true"}
-        for path, engines in ((HTTPFS, ["duckdb", "pyiceberg", "polars"]), (CHDB, ["clickhouse"])):
+        for path, engines in itertools.islice(readers, repetitions(1, 2)):
             words = [sys.executable, str(READER), f"http://127.0.0.1:{owner.engines}", *engines]
             printed = subprocess.check_output(words, env=environment(PYTHONPATH=str(path), **access), cwd=owner.place, timeout=RUN_SECONDS_MAX)
             assert json.loads(printed) == dict.fromkeys(engines, bucket_tables.rows(owner)), stage

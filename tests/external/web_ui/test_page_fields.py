@@ -12,6 +12,7 @@ import pytest
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Browser, Locator, Page, Route, expect
 
+from hold import repetitions
 from shop_telemetry import FAILURES, send_telemetry
 from stream_daemon import Daemon, idle_daemon  # noqa: F401 - a fixture
 from streams_page import MARKUP, PAGE, column, isolated_browser, open_tab, opened, run_sql, search, sql_box  # noqa: F401 - a fixture
@@ -102,7 +103,7 @@ def test_hostile_keys_and_values_stay_text_and_filter_their_rows(idle: Daemon, b
     send_hostile(idle)
     page = opened(browser, "#/streams/app")
     expect(field(page, "labels.deep.er")).to_be_visible()
-    for number, text in enumerate(HOSTILE, 1):
+    for number, text in list(enumerate(HOSTILE, 1))[: repetitions(3, len(HOSTILE))]:
         field(page, f"labels.{text}").click()
         expect(page.locator("#field-list .value")).to_have_text(["null", text if len(text) <= 500 else text[:500] + "…"])
         page.locator("#field-list li").last.get_by_title("Keep the rows").click()

@@ -57,7 +57,7 @@ def excerpts(dice: random.Random, lines: list[str], count: int) -> list[str]:
 def test_a_search_finds_the_same_lines_before_and_after_each_format(idle: Daemon, browser: Browser, dice: random.Random) -> None:
     idle.serve("--seal-after", dice.choice(["1ms", "1h"]))
     page = opened(browser)
-    for number, (form, make) in enumerate(dice.sample(list(FORMATS.items()), repetitions(2, len(FORMATS)))):
+    for number, (form, make) in enumerate(dice.sample(list(FORMATS.items()), repetitions(1, len(FORMATS)))):
         clocks = [f"{dice.randrange(24):02}:{dice.randrange(60):02}:{dice.randrange(60):02}" for _ in range(40)]
         lines = [make(clock, dice.randrange(1, 9999), " ".join(dice.choices(WORDS, k=3))) for clock in clocks]
         lines += ["\tat shop.Pool.take(Pool.java:12)"] * dice.randrange(2)
