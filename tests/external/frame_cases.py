@@ -132,7 +132,7 @@ def test_values_survive_a_round_trip(library: str) -> None:
 def test_a_frame_gives_the_same_table_as_a_parquet_file(tmp_path: pathlib.Path) -> None:
     table, stream = pyarrow.table(EXACT | CONVERTED).append_column("ts", [[5, 6, 7, 8]]), new_stream()
     pyarrow.parquet.write_table(table, tmp_path / "table.parquet")
-    subprocess.run([os.environ["LOGHOLD_BINARY"], "append", "file", tmp_path / "table.parquet"], check=True)
+    subprocess.run([os.environ["LOGHOLD_BINARY"], "append", "file", "--lenient", tmp_path / "table.parquet"], check=True)
     assert stream.extend(table.to_reader(max_chunksize=3), strict=False) == 4
     from_frame, from_file = (CLIENT.query_arrow(f"SELECT * EXCLUDE (_appended_at) FROM {name} ORDER BY _record") for name in (stream.name, "file"))
     assert from_frame.schema == from_file.schema

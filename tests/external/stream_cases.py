@@ -15,6 +15,12 @@ class Case:
 
 CASES = [
     Case(
+        "a name stands for no other key, also in earlier files",
+        ['{"max.load":1,"max load":2}', '{"max_load":3}'],
+        "SELECT max_load_1, max_load_2, max_load_3 FROM t ORDER BY _record",
+        [[1, 2, None], [None, None, 3]],
+    ),
+    Case(
         "the first value chooses the type",
         ['{"seats":4,"litres":1e1,"plate":"17","is_new":false,"vin":12345678901234567890}'],
         "SELECT typeof(seats), typeof(litres), typeof(plate), typeof(is_new), typeof(vin) FROM t",

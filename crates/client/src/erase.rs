@@ -1,6 +1,7 @@
 //! `loghold stream erase`: erases selected records, and waits until their rows are deleted from the table.
 
 use api::reports::erasure::ErasingReport;
+use api::reports::stream::StreamReport;
 use cli::args::settings::Settings;
 use cli::args::stream::EraseArguments;
 use cli::process::exit::{CommandError, CommandResult, Exit};
@@ -8,7 +9,7 @@ use cli::process::runtime::current_thread_runtime;
 use cli::terminal::confirm::{confirm, confirm_after_input};
 use cli::terminal::meter::ProgressMeter;
 use cli::terminal::output::{print_message, print_object};
-use quantity::counted;
+use quantity::{counted, shell_word};
 use reqwest::Method;
 use reqwest::header::CONTENT_TYPE;
 use rtrans::Place;
@@ -173,7 +174,25 @@ async fn erase(
         }
         report = erase_batch(client, name, &batch, as_of).await?;
     }
+    note_widened_columns(client, name, records).await;
     print_report(name, records, &report, settings)
+}
+
+/// Names the columns whose type an erased record has decided. Later rows may need that type too, so it stays.
+async fn note_widened_columns(client: &ApiClient, name: &str, records: &RecordSet) {
+    // The token may lack the scope to read, and the erasure has succeeded anyway.
+    let Ok(stream) = client.get::<StreamReport>(&[name]).await else { return };
+    for column in stream.columns {
+        if !column.is_pinned && column.widened_at.is_some_and(|record| records.contains(record)) {
+            client.notes.note(&format!(
+                "an erased record has widened the column {} to double; if the other rows have only integers, \
+                 `loghold stream pin {} {} long` undoes that",
+                column.name,
+                shell_word(name),
+                shell_word(&column.path)
+            ));
+        }
+    }
 }
 
 async fn erase_batch(

@@ -57,6 +57,10 @@ impl RecordSet {
         self.runs.is_empty()
     }
 
+    pub(crate) fn contains(&self, id: u64) -> bool {
+        self.runs.iter().any(|(first, last)| (*first..=*last).contains(&id))
+    }
+
     pub(crate) fn last(&self) -> Option<u64> {
         self.runs.last().map(|(_, last)| *last)
     }

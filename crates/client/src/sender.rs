@@ -125,7 +125,7 @@ async fn send_batches(
 ) -> CommandResult<()> {
     let bytes_total = load.bytes();
     let names = load.names();
-    let query: &[_] = if load.options.is_table_only { &[("table_only", "true")] } else { &[] };
+    let query: &[_] = if load.options.is_table_only { &[("table-only", "true")] } else { &[] };
     let mut meter = ProgressMeter::new(&client.notes, "appended").with_bar(bytes_total);
 
     // The random prefix of this run's idempotency keys.

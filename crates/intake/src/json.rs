@@ -22,6 +22,8 @@ pub(crate) struct JsonReader {
     has_non_object_element: bool,
     /// The end of the previous top-level value.
     previous_end: Option<ValueEnd>,
+    /// Whether invalid UTF-8 stays in its record, as in a line of a log.
+    keeps_invalid_bytes: bool,
     closers: Vec<u8>,
     minified: Vec<u8>,
 }
@@ -68,7 +70,7 @@ impl JsonReader {
 
         let record = window.record();
         window.check(record.len())?;
-        if !record.is_ascii()
+        if !(self.keeps_invalid_bytes || record.is_ascii())
             && let Err(error) = simdutf8::compat::from_utf8(record)
         {
             let before = record.get(..error.valid_up_to()).unwrap_or_default();
@@ -151,14 +153,15 @@ impl JsonReader {
     }
 }
 
-/// Parses bytes that must be exactly one JSON object, and returns it as a single-line record.
+/// Parses bytes that must be exactly one JSON object, and returns it as a single-line record. It comes from a log or its
+/// shipper, which would drop a refused line, so its strings may have invalid UTF-8.
 pub(crate) fn parse_single_object(bytes: &[u8]) -> Result<Cow<'_, [u8]>, Error> {
     let bytes = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes).trim_ascii();
-    if object_len(bytes) == Some(bytes.len()) && simdutf8::basic::from_utf8(bytes).is_ok() {
+    if object_len(bytes) == Some(bytes.len()) {
         return Ok(bytes.into());
     }
     let mut window = Window::new(Box::new(bytes), bytes.len());
-    let mut json = JsonReader::default();
+    let mut json = JsonReader { keeps_invalid_bytes: true, ..JsonReader::default() };
     let first = if bytes.starts_with(b"{") { json.next(&mut window)?.map(<[u8]>::to_vec) } else { None };
     match first {
         Some(record) if json.next(&mut window)?.is_none() => Ok(record.into()),
@@ -168,9 +171,7 @@ pub(crate) fn parse_single_object(bytes: &[u8]) -> Result<Cow<'_, [u8]>, Error> 
 
 /// Returns whether a line is exactly one JSON object.
 pub fn is_json_object(line: &[u8]) -> bool {
-    // A line of a log may have invalid bytes in its strings.
-    line.trim_ascii_start().starts_with(b"{")
-        && parse_single_object(String::from_utf8_lossy(line).as_bytes()).is_ok()
+    line.trim_ascii_start().starts_with(b"{") && parse_single_object(line).is_ok()
 }
 
 /// Skips whitespace without keeping it in the buffer, and peeks at the next byte.

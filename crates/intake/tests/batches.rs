@@ -63,28 +63,19 @@ fn a_wrapper_that_every_record_repeats_stops_at_the_limit() {
 }
 
 #[test]
-fn a_byte_that_is_no_character_stays_in_its_record_and_is_noted() {
-    for (format, input, expected) in [
-        (Format::Json, &b"{}\n{\n \"a\":\"\xe9\"}"[..], &b"{}\n{\"a\":\"\xe9\"}\n"[..]),
-        (
-            Format::Csv,
-            b"a,b\n\xc3\xa9,1\n\xe9,2\n",
-            b"{\"a\":\"\xc3\xa9\",\"b\":1}\n{\"a\":\"\xe9\",\"b\":2}\n",
-        ),
-        (
-            Format::Csv,
-            b"a,b\nx,1\n\xc3\xa9\xc3\xa9\xf0\x9f,2\n",
-            b"{\"a\":\"x\",\"b\":1}\n{\"a\":\"\xc3\xa9\xc3\xa9\xf0\x9f\",\"b\":2}\n",
-        ),
+fn a_byte_that_is_no_character_is_refused_with_its_line() {
+    for (format, input) in [
+        (Format::Json, &b"{}\n{\n \"a\":\"\xe9\"}"[..]),
+        (Format::Csv, b"a,b\n\xc3\xa9,1\n\xe9,2\n"),
+        (Format::Csv, b"a,b\nx,1\n\xc3\xa9\xc3\xa9\xf0\x9f,2\n"),
     ] {
-        assert_eq!(&*lines(input, format.into(), LIMIT).unwrap(), expected);
-        let mut records = RecordReader::open(input, format.into(), LIMIT).unwrap();
-        while records.next_record().unwrap().is_some() {}
-        assert!(
-            records.warnings().concat().starts_with("line 3 is the first with invalid UTF-8"),
-            "{:?}",
-            records.warnings()
-        );
+        let streamed = RecordReader::open(input, format.into(), LIMIT).and_then(|mut records| {
+            while records.next_record()?.is_some() {}
+            Ok(())
+        });
+        for error in [lines(input, format.into(), LIMIT).unwrap_err(), streamed.unwrap_err()] {
+            assert_matches!(error, Error::InvalidEncoding(message) if message.starts_with("line 3: "));
+        }
     }
 }
 

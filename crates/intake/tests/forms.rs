@@ -67,7 +67,6 @@ fn every_form_of_json_gives_the_same_records() {
         "\x1e{\"a\":1.50}\n\x1e{\"b\":\"é \\\" x\"}\n".into(),
         utf16(&format!("\u{feff}{plain}"), u16::to_le_bytes),
         utf16(&format!("\u{feff}{plain}"), u16::to_be_bytes),
-        utf16(plain, u16::to_le_bytes),
         [gzip(&plain.as_bytes()[..5]), gzip(&plain.as_bytes()[5..])].concat(),
         zstd::encode_all(plain.as_bytes(), 1).unwrap(),
     ];
@@ -229,7 +228,6 @@ fn every_form_of_csv_gives_the_same_records() {
         "sep=;\r\nname;total\r\n\"Zoë, \"\"Z\"\"\nB\";19.99\r\nAl;NA\r\nBo; 3\r\n".into(),
         "Sales,\n,\n name , total\r\"Zoë, \"\"Z\"\"\nB\",19.99\rAl,\rname,total\rBo,3\r".into(),
         utf16("\u{feff}name\ttotal\r\n\"Zoë, \"\"Z\"\"\nB\"\t19.99\r\nAl\t\r\nBo\t3\r\n", u16::to_le_bytes),
-        b"name,total\n\"Zo\xeb, \"\"Z\"\"\nB\",19.99\nAl,\nBo,3\n".to_vec(),
         gzip(plain.as_bytes()),
     ];
     for form in forms {
@@ -269,17 +267,13 @@ fn a_formatted_number_is_read_only_if_its_file_shows_what_it_means() {
 
 #[test]
 fn what_could_surprise_the_sender_of_csv_is_noted() {
-    let input = b"Report\na;b;c\n1,234;1;\xe9\n1,235;kg\nTotal;3;x\n";
+    let input = b"Report\na;b;c\n1,234;1;e\n1,235;kg\nTotal;3;x\n";
     let mut records = RecordReader::open(&input[..], Format::Csv.into(), LIMIT).unwrap();
     while records.next_record().unwrap().is_some() {}
     let notes = [records.warnings(), records.column_types().notes(|_, _| String::new())].concat().join("\n");
-    for note in [
-        "titles: 1",
-        "Windows-1252",
-        "line 5 looks like a total",
-        "line 4 is the first with fewer",
-        "\"kg\" in line 4",
-    ] {
+    for note in
+        ["titles: 1", "line 5 looks like a total", "line 4 is the first with fewer", "\"kg\" in line 4"]
+    {
         assert!(notes.contains(note), "{note}: {notes}");
     }
 }
@@ -354,7 +348,7 @@ proptest! {
         let mut text = json!([[value]]).to_string().into_bytes();
         let at = 2 + at.index(text.len() - 2);
         text[at] = byte;
-        let is_valid = serde_json::from_str::<serde::de::IgnoredAny>(&String::from_utf8_lossy(&text)).is_ok();
+        let is_valid = str::from_utf8(&text).is_ok_and(|text| serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok());
         prop_assert_eq!(read_all(&text[..], Format::Json).is_ok(), is_valid);
     }
 

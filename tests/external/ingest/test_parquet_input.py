@@ -58,10 +58,10 @@ def table_of(stream: str) -> pa.Table:
     return pa.ipc.open_stream(ask(f"SELECT * FROM {stream} ORDER BY _record", Accept=ARROW)).read_all()
 
 
-def load(daemon: Daemon, stream: str, table: pa.Table, **options: Any) -> str:
+def load(daemon: Daemon, stream: str, table: pa.Table, *words: str, **options: Any) -> str:
     """Returns the notes of the command."""
     pq.write_table(table, daemon.place / "input", **options)
-    return daemon.run("append", stream, daemon.place / "input").stderr
+    return daemon.run("append", stream, daemon.place / "input", *words).stderr
 
 
 def types_of(daemon: Daemon, stream: str) -> dict[str, str]:
@@ -124,7 +124,7 @@ def test_what_a_cell_cannot_show_is_kept_and_its_column_is_named(daemon: Daemon)
         "tags": pa.array([[], [None], ["a"]]),
         "nothing": pa.nulls(3),
     }
-    notes = load(daemon, "s", pa.table(columns))
+    notes = load(daemon, "s", pa.table(columns), "--lenient")
     assert [name for name in columns if name not in notes] == ["nothing"]
     loaded = table_of("s")
     assert parsed(loaded["_rest"]) == [

@@ -52,18 +52,18 @@ def test_the_envelope_of_a_cloud_event_and_of_a_webhook_is_kept(daemon: Daemon) 
     assert rows("SELECT title, _headers FROM hooks") == [{"title": "a + b & é", "_headers": '{"x-github-event":"issues","x-github-delivery":"72d3"}'}] * 2
 
 
-def test_one_bad_character_costs_one_character_on_every_way_in(daemon: Daemon) -> None:
-    sent = [b'{"level":"error","m":"caf\xe9"}', rb'{"level":"error","m":"caf\ud83d"}']
-    daemon.post("t", b"\n".join(sent))
-    assert "line 1 is the first with invalid UTF-8" in daemon.run("append", "t", daemon.file("t.json", b"\n".join(sent))).stderr
+def test_one_bad_character_costs_one_character_or_is_refused_with_its_line(daemon: Daemon) -> None:
+    sent = [rb'{"level":"error","m":"caf\ud83d"}', b'{"level":"error","m":"caf\xe9"}']
+    assert "line 2" in daemon.post("t", b"\n".join(sent), 400)["detail"]
+    daemon.post("t", sent[0])
+    daemon.post("t", b"\n".join(sent), Content_Type="text/x-log")
     producer = Producer({"bootstrap.servers": "127.0.0.1:9092"})
     for record in sent:
         producer.produce("t", record)
     assert producer.flush(60) == 0
-    daemon.post("t", b"level,m\ninfo,\xc3\xa9\nerror,caf\xe9\n", Content_Type="text/csv")
-    assert rows("SELECT m, count(_raw) AS kept FROM t WHERE level = 'error' GROUP BY m") == [{"m": "caf\ufffd", "kept": 7}]
-    assert daemon.records("t")[:6] == sent * 3
-    assert "7 records had invalid characters" in daemon.run("stream", "show", "t").stdout
+    assert rows("SELECT m, count(_raw) AS kept FROM t WHERE level = 'error' GROUP BY m") == [{"m": "caf\ufffd", "kept": 5}]
+    assert daemon.records("t") == sent[:1] + sent * 2
+    assert "5 records had invalid characters" in daemon.run("stream", "show", "t").stdout
 
 
 def test_a_line_of_text_is_found_by_like_and_is_no_misfit(daemon: Daemon) -> None:

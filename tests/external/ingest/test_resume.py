@@ -43,7 +43,7 @@ def test_a_load_is_resumed_on_the_standby_after_the_owner_and_the_client_have_di
     assert logged(second) == list(range(6000))
     # The standby also knows the paths, and so an edited file.
     edited = write(place / "year/00.jsonl", range(1, 501), 6000)
-    assert "as an edited file would" in second.run("append", "a", edited, "--resume", "--server", second.address, code=4).stderr
+    assert "as an edited file" in second.run("append", "a", edited, "--resume", "--server", second.address, code=4).stderr
 
 
 def test_records_that_the_journal_lacked_come_back_once_although_a_load_was_resumed(members: list[Member], place: pathlib.Path) -> None:

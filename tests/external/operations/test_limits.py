@@ -82,7 +82,7 @@ def test_a_table_of_rule_1_moves_to_rule_2_and_keeps_its_rows(idle: Daemon) -> N
     idle.serve()
     idle.post("orders", sections(60000))
     sealed(idle)
-    assert (5, 4) in shapes(idle) and sorted(column(idle, "default.orders", "n")) == ["1", "3", "7"]
+    assert (6, 4) in shapes(idle) and sorted(column(idle, "default.orders", "n")) == ["1", "3", "7"]
 
 
 def test_a_stored_table_of_rule_2_opens_and_goes_on(idle: Daemon) -> None:

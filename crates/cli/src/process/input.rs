@@ -3,6 +3,7 @@
 use std::io::{self, Read};
 use std::path::Path;
 
+use encoding_rs::Encoding;
 use host::{Disk, if_exists};
 
 use crate::process::exit::{CommandError, CommandResult};
@@ -47,16 +48,10 @@ pub fn read_if_exists(disk: &Disk, path: &Path, bytes_max: usize) -> io::Result<
 
 /// Strips the byte order mark that Windows editors and spreadsheets write, and converts UTF-16 to UTF-8.
 pub fn as_utf8(bytes: Vec<u8>) -> Vec<u8> {
-    let decode_utf16 = |read: fn([u8; 2]) -> u16, rest: &[u8]| -> Option<String> {
-        let (pairs, []) = rest.as_chunks::<2>() else { return None };
-        char::decode_utf16(pairs.iter().map(|pair| read(*pair))).collect::<Result<String, _>>().ok()
-    };
-    let text = match bytes.as_slice() {
-        [0xef, 0xbb, 0xbf, rest @ ..] => return rest.to_vec(),
-        [0xff, 0xfe, rest @ ..] => decode_utf16(u16::from_le_bytes, rest),
-        [0xfe, 0xff, rest @ ..] => decode_utf16(u16::from_be_bytes, rest),
-        _ => None,
-    };
+    let text = Encoding::for_bom(&bytes).and_then(|(encoding, mark)| {
+        let text = encoding.decode_without_bom_handling_and_without_replacement(bytes.get(mark..)?)?;
+        Some(text.into_owned())
+    });
     text.map_or(bytes, String::into_bytes)
 }
 

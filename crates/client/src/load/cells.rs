@@ -1,5 +1,7 @@
 //! Recognizes a row by its values, in a file with another format, other quoting, or more or fewer columns.
 
+use std::borrow::Cow;
+
 use intake::FieldSplitter;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -30,7 +32,8 @@ impl Cells {
     pub(super) fn replace(&mut self, splitter: &mut FieldSplitter, record: &[u8]) {
         self.0.clear();
         splitter.split(record, |name, value| {
-            let value = without_trailing_zeros(value.trim_ascii());
+            let value = without_locale(value.trim_ascii());
+            let value = without_trailing_zeros(&value);
             if !value.is_empty() {
                 self.0.push(upper_half(xxh3_64_with_seed(value, name_hash(0, name))));
             }
@@ -80,6 +83,20 @@ fn name_hash(seed: u64, name: &[u8]) -> u64 {
     letters.fold(seed ^ 0xcbf2_9ce4_8422_2325, |hash, letter| {
         (hash ^ u64::from(letter.to_ascii_lowercase())).wrapping_mul(0x0100_0000_01b3)
     })
+}
+
+/// Makes `1.5` of `1,5`, and `2026-03-31` of `31.03.2026`, which a spreadsheet writes for them.
+fn without_locale(value: &[u8]) -> Cow<'_, [u8]> {
+    let is_numeric = || value.iter().all(|byte| byte.is_ascii_digit() || b",.-".contains(byte));
+    match *value {
+        [d0, d1, b'.', m0, m1, b'.', y0, y1, y2, y3] => {
+            vec![y0, y1, y2, y3, b'-', m0, m1, b'-', d0, d1].into()
+        }
+        _ if value.contains(&b',') && is_numeric() => {
+            value.iter().map(|byte| if *byte == b',' { b'.' } else { *byte }).collect()
+        }
+        _ => value.into(),
+    }
 }
 
 /// Makes `5` of `5.00`.

@@ -9,6 +9,7 @@ use intake::FieldSplitter;
 use crate::load::cells::Cells;
 use crate::load::identity::{FileState, RecordHasher};
 use crate::load::known::{EntryId, KnownFiles};
+use crate::load::step::Alignment;
 
 /// A value that many files have leads only to so many of the newest, so that a load takes linear time.
 const FILES_PER_VALUE_MAX: usize = 16;
@@ -59,6 +60,16 @@ pub(super) struct Sighting {
     pub(super) ends_in_place: bool,
     /// The position of the last record of the new file that was found in it, from 1.
     pub(super) last_position: u64,
+}
+
+impl Sighting {
+    pub(super) fn alignment(&self) -> Alignment {
+        match (self.has_all, self.ends_in_place) {
+            (true, _) => Alignment::Same,
+            (false, true) => Alignment::EndsInPlace,
+            (false, false) => Alignment::Shifted,
+        }
+    }
 }
 
 impl<K: Eq + Hash> Index<K> {

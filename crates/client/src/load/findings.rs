@@ -76,11 +76,11 @@ pub(super) fn print_findings(planned: &[(Input, Step)], options: &LoadOptions, n
 }
 
 /// Says who else gets the records of a load.
-pub(super) fn print_consumers(consumers: &[String], notes: &Notes) {
+pub(super) fn print_consumers(consumers: &[String], options: &LoadOptions, notes: &Notes) {
     let name_of = |name: &String| name.strip_prefix("kafka.").unwrap_or(name).to_owned();
     let names: Vec<String> = consumers.iter().filter(|name| !name.is_empty()).map(name_of).collect();
     let names = if names.is_empty() { String::new() } else { format!(" ({})", list_names(notes, &names)) };
-    if !consumers.is_empty() {
+    if !(consumers.is_empty() || options.is_table_only || options.follows) {
         notes.note(&format!(
             "{}{names} will get these records as new ones; --table-only loads history without delivering it",
             counted(consumers.len(), "consumer")
@@ -148,7 +148,7 @@ fn reason(doubt: &Doubt, original: Option<&Original>) -> String {
         }
         Doubt::SharedRecords => {
             format!(
-                "it has records that were appended from {other}, as an edited file or a second export would"
+                "it may repeat rows that were appended from {other}, as an edited file or a second export would"
             )
         }
         Doubt::ReadDifferently => "it was appended before with another format or other options".to_owned(),
@@ -179,10 +179,10 @@ fn way_on(doubt: &Doubt, original: Option<&Original>, input: &Input, options: &L
     match (doubt, original.map(|original| original.alignment)) {
         (Doubt::CutRecord(id), _) => {
             let erase = id.map_or_default(|id| {
-                format!(" with `loghold stream erase --where '_record = {id}' {stream}`")
+                format!(" with `loghold stream erase --yes --where '_record = {id}' {stream}`")
             });
             format!(
-                "erase the incomplete row{erase}, and then {as_known}, which sends that record whole, and the rest"
+                "erase the incomplete row{erase}, and then {as_known}, which sends that record whole, and the rest; {AGAIN}"
             )
         }
         (Doubt::ProgressLost, _) => format!(
@@ -200,6 +200,10 @@ fn way_on(doubt: &Doubt, original: Option<&Original>, input: &Input, options: &L
             "give the options of the first load, or add --as-known if they split it into the same records; {AGAIN}"
         ),
         (_, None | Some(Alignment::Same)) => format!("to skip {skipped}, {as_known}; {AGAIN}"),
+        (_, Some(Alignment::EndsInPlace)) => format!(
+            "{skipped} are not exactly the known ones; --as-known skips them all the same, so add it only if they differ \
+             in nothing but columns or spelling; {AGAIN}"
+        ),
         (_, Some(Alignment::Unknown | Alignment::Shifted)) => format!(
             "the known records are not its first ones, so put the new ones into a file of their own, and move this one \
              out of the load; {AGAIN}"

@@ -90,6 +90,7 @@ pub(crate) fn prepare(
         let trial = Trial::run(&load, &keys)?;
         if let Some(trial) = trial.as_ref().filter(|_| options.is_dry_run) {
             print_findings(&load.planned, options, &load.notes);
+            print_consumers(&consumers, options, &load.notes);
             dry_run::print(trial, &load, format)?;
             load.print_losses();
             trial.ensure_all_fit(&load)?;
@@ -132,9 +133,7 @@ pub(crate) fn prepare(
                      duplicated: its log was corrupt, or is older than its table",
                 );
             }
-            if !(options.is_table_only || options.follows) {
-                print_consumers(&consumers, &load.notes);
-            }
+            print_consumers(&consumers, options, &load.notes);
         }
         return Ok(Some(load));
     }

@@ -55,38 +55,59 @@ impl Overlap<'_> {
         };
         match (matched, shared) {
             (Some((doubt, id)), _) if !id.is_some_and(reaches_beyond) => Some(self.about_entry(doubt, id)),
-            (_, Some((other, sighting))) => Some(self.about(other, sighting.ends_in_place)),
+            (_, Some((other, sighting))) => Some(self.about(other, sighting.alignment())),
             _ => match self.edited_at_path() {
                 Some(id) => Some(self.about_entry(Doubt::SharedRecords, Some(id))),
-                None => self.longer_original().map(|other| self.about(other, false)),
+                None => self.longer_original().map(|other| self.about(other, Alignment::Shifted)),
             },
         }
     }
 
-    pub(super) fn about_entry(&self, doubt: Doubt, id: Option<EntryId>) -> Suspicion {
-        let original = id.map(|id| {
-            let entry = self.known.get(id);
-            let is_prefix =
-                self.file.prefix_for(&entry.version.content).is_some_and(|prefix| !prefix.splits_line);
-            let mut sighted = self.earlier.sighted(&self.survey.sightings);
-            let ends_in_place =
-                sighted.any(|(other, sighting)| other.entry == Some(id) && sighting.ends_in_place);
-            let alignment = match &entry.state {
-                _ if doubt == Doubt::ReadDifferently => Alignment::Unknown,
-                _ if is_prefix || ends_in_place => Alignment::Same,
-                Some(state)
-                    if !state.rows.last.0.is_empty() && self.survey.records >= state.version.records =>
-                {
-                    Alignment::Shifted
-                }
-                _ => Alignment::Unknown,
-            };
-            Original { path: entry.path().map(str::to_owned), records: entry.progress.records, alignment }
-        });
-        Suspicion { doubt, original, entry: id }
+    /// Returns the other file whose rows the known file `id` has got since its last load, as from a partial export.
+    pub(super) fn suspicion_of_growth(&self, id: EntryId) -> Option<Suspicion> {
+        // Files that grow side by side may well have some equal records, so this needs more evidence than a new file.
+        let has_its_rows = |other: &EarlierFile, sighting: &Sighting| {
+            let is_distinct = !other.state.rows.inner.0.is_empty();
+            let has_values = sighting.has_inner_row && sighting.has_last_row;
+            is_distinct
+                && (has_values || sighting.has_all || sighting.samples.len() == other.state.samples.len())
+        };
+        let sighted = self.earlier.sighted(&self.survey.sightings);
+        sighted
+            .filter(|(other, sighting)| other.entry != Some(id) && has_its_rows(other, sighting))
+            .filter(|(other, sighting)| self.shares_records(other, sighting))
+            .max_by_key(|(_, sighting)| sighting.last_position)
+            .map(|(other, sighting)| self.about(other, sighting.alignment()))
     }
 
-    fn about(&self, other: &EarlierFile, ends_in_place: bool) -> Suspicion {
+    pub(super) fn about_entry(&self, doubt: Doubt, id: Option<EntryId>) -> Suspicion {
+        let Some(entry) = id.map(|id| self.known.get(id)) else {
+            return Suspicion { doubt, original: None, entry: None };
+        };
+        let prefix = self.file.prefix_for(&entry.version.content);
+        let mut sighted = self.earlier.sighted(&self.survey.sightings);
+        let sighted = sighted.find(|(other, _)| other.entry == id).map(|(_, sighting)| sighting.alignment());
+        let is_cut = prefix.is_some_and(|prefix| prefix.splits_line)
+            && sighted != Some(Alignment::Same)
+            && entry.progress.records == entry.version.records;
+        let doubt =
+            if is_cut && doubt == Doubt::SameStart { Doubt::CutRecord(entry.last_record) } else { doubt };
+        let alignment = match (&entry.state, sighted) {
+            _ if doubt == Doubt::ReadDifferently => Alignment::Unknown,
+            _ if prefix.is_some_and(|prefix| !prefix.splits_line) => Alignment::Same,
+            _ if matches!(doubt, Doubt::CutRecord(_)) => Alignment::EndsInPlace,
+            (_, Some(found @ (Alignment::Same | Alignment::EndsInPlace))) => found,
+            (Some(state), _) if !state.rows.last.0.is_empty() && !self.survey.hasher.may_begin(state) => {
+                Alignment::Shifted
+            }
+            _ => Alignment::Unknown,
+        };
+        let original =
+            Original { path: entry.path().map(str::to_owned), records: entry.progress.records, alignment };
+        Suspicion { doubt, original: Some(original), entry: id }
+    }
+
+    fn about(&self, other: &EarlierFile, alignment: Alignment) -> Suspicion {
         if other.entry.is_some() {
             return self.about_entry(Doubt::SharedRecords, other.entry);
         }
@@ -94,7 +115,6 @@ impl Overlap<'_> {
             Some(path) if other.state.version.content == self.file.content => Doubt::Copy(path.clone()),
             _ => Doubt::SharedRecords,
         };
-        let alignment = if ends_in_place { Alignment::Same } else { Alignment::Shifted };
         let original = Original { path: other.path.clone(), records: other.state.version.records, alignment };
         Suspicion { doubt, original: Some(original), entry: None }
     }
@@ -109,12 +129,14 @@ impl Overlap<'_> {
             return sighting.has_all || count >= 2 || has_half || self.has_same_values(other, sighting);
         }
 
-        // Different logs have some equal lines, unless each has its time.
-        let has_most = count >= 2 && has_half;
+        // Different logs have some equal lines, such as their banners, unless each line has its time.
+        let has_each = count >= 2 && count == other.state.samples.len();
+        let is_copy = |has_lines: bool| has_lines && !self.matching.is_banner(&other.state.version);
         match other.entry.filter(|id| self.is_related(*id)) {
             // If the known file is elsewhere now, a rotation is more likely than an edit.
-            Some(id) if !self.matching.is_claimed(id) => count >= 2 || has_half,
-            _ => (sighting.has_all || has_most) && !self.matching.is_banner(&other.state.version),
+            Some(id) if self.matching.is_claimed(id) => is_copy(sighting.has_all),
+            Some(_) => count >= 2 || has_half,
+            None => is_copy(sighting.has_all || has_each),
         }
     }
 
@@ -122,8 +144,10 @@ impl Overlap<'_> {
         let rows = &other.state.rows;
         let cells = rows.last.0.len();
         let has_both = sighting.has_inner_row && sighting.has_last_row;
+        let has_other_layout = rows.layout != self.survey.hasher.layout;
         // The hash of a single cell is too short for thousands of files.
-        (has_both && (cells > 1 || rows.layout != self.survey.hasher.layout))
+        (has_both && (cells > 1 || has_other_layout))
+            || (sighting.has_inner_row && has_other_layout && rows.inner.0.len() >= DISTINCT_CELLS_MIN)
             || (sighting.ends_in_place && cells >= DISTINCT_CELLS_MIN && !rows.inner.0.is_empty())
     }
 

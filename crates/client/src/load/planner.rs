@@ -144,6 +144,10 @@ impl<'a> Planner<'a> {
             Doubt::MayHaveLostRecords
         } else if is_cut && entry.progress.records == entry.version.records {
             Doubt::CutRecord(entry.last_record)
+        } else if self.options.skips_known()
+            && let Some(suspicion) = self.overlap(file, &survey, surveyor).suspicion_of_growth(id)
+        {
+            return Ok(self.step_in_doubt(file, &survey, suspicion));
         } else {
             return Ok(self.step_with_label(file, entry, self.state_of(file, &survey)));
         };
@@ -242,7 +246,10 @@ impl<'a> Planner<'a> {
         if !can_skip {
             return Step::Doubtful(doubt, original);
         }
-        let inherited = entry.map_or(survey.records, |entry| entry.progress.records.min(survey.records));
+        let cut_records = u64::from(matches!(doubt, Doubt::CutRecord(_)));
+        let whole_records =
+            entry.map_or(u64::MAX, |entry| entry.progress.records.saturating_sub(cut_records));
+        let inherited = whole_records.min(survey.records);
         self.step_of_new(file, survey, History::Known, inherited, entry)
     }
 

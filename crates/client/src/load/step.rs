@@ -78,7 +78,10 @@ pub(super) struct Original {
 /// number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Alignment {
+    /// It begins with exactly those records.
     Same,
+    /// The last one is in its place, but some differ: in their columns or spelling, or because they are other rows.
+    EndsInPlace,
     Unknown,
     Shifted,
 }

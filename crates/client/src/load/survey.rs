@@ -85,7 +85,7 @@ impl Survey {
         self.records = position;
         if known_records == Some(position) {
             self.known_digest = Some(self.hasher.digest);
-        } else if known_records.is_none() {
+        } else if known_records < Some(position) {
             earlier.look_for((record, hash, position), &self.hasher, &mut self.splitter, &mut self.sightings);
         }
     }

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use cli::process::exit::{CommandError, CommandResult};
-use host::locked;
+use host::{Clock, locked};
 use intake::Format;
-use quantity::counted;
+use quantity::{counted, shell_word};
 use sealer::{DryRun, Kind, Pin, Shape, ShapedColumn};
 
 use crate::load::input::Input;
@@ -93,9 +93,12 @@ impl Trial {
             }
         }
 
-        // The server makes these by itself.
+        // The server makes these by itself. Whether it undoes a guess of Unix timestamps depends on the rows that it has.
+        let timestamps = before.columns().into_iter().filter(|column| column.kind == Kind::Time);
+        let timestamps: Vec<String> = timestamps.map(|column| column.path).collect();
         for _ in 0..PROMOTION_ROUNDS_MAX {
-            let promotions = trial.after.promotions_for_values();
+            let mut promotions = trial.after.promotions_for_values();
+            promotions.retain(|pin| !timestamps.contains(&pin.path()));
             if promotions.is_empty() {
                 break;
             }
@@ -106,7 +109,7 @@ impl Trial {
     }
 
     fn of(load: &Load, before: &Shape, pins: &[Pin], wanted: Records) -> CommandResult<Trial> {
-        let mut run = DryRun::new(before.clone(), pins);
+        let mut run = DryRun::new(before.clone(), pins, Clock::system().wall());
         let mut records = 0;
         let mut inputs = Vec::new();
         for (input, step) in &load.planned {
@@ -161,10 +164,15 @@ impl Trial {
         let mut reasons: Vec<String> = self.after.columns().into_iter().filter_map(describe).collect();
         reasons.extend(self.notes(load));
         let message = format!("{} would not fit the table: {}", counted(misfits, "value"), listed(reasons));
-        Err(CommandError::usage(message).hint(
-            "correct the input, or choose the column's type with `loghold stream pin`; with --lenient, such values are \
-             NULL, and are kept in _rest",
-        ))
+        let pin = self.after.columns().into_iter().find_map(|column| {
+            let words = [load.options.stream.clone(), column.path, column.suggested_kind?.to_string()];
+            let words: Vec<_> = words.iter().map(shell_word).collect();
+            Some(format!(", or change a type, as with `loghold stream pin {}`", words.join(" ")))
+        });
+        Err(CommandError::usage(message).hint(format!(
+            "correct the input{}; with --lenient, such values are NULL, and are kept in _rest",
+            pin.unwrap_or_default()
+        )))
     }
 
     /// Returns each file with a value that does not fit, with the `failure` that describes them all.

@@ -1,7 +1,7 @@
 //! Finds the files that have left their path while no follower ran. Rotation may have given them any name, so they are
 //! recognized by their inode and their content.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
 
 use api::reports::sources::SourcesReport;
@@ -11,7 +11,7 @@ use crate::load::files::{Listing, sorted_entries};
 use crate::load::identity::{Inode, has_content, has_head};
 use crate::load::known::KnownFiles;
 use crate::load::options::LoadOptions;
-use crate::load::rotation::may_be_rotated;
+use crate::load::rotation::{is_rotated_name, plain_name, without_compression};
 
 /// The paths that a follower is responsible for, without their links.
 #[derive(Debug)]
@@ -44,6 +44,9 @@ pub(crate) fn find_vanished(report: SourcesReport, options: &LoadOptions) -> Vec
     let followed = Followed::new(options, listing.files.iter().map(|file| &file.path));
     let is_listed =
         |id: FileId| listing.files.iter().any(|file| file.identity.is_some_and(|(own, _)| own == id));
+    let links = listing.files.iter().map(|file| &file.path).filter(|path| path.is_symlink());
+    let behind_links: HashSet<PathBuf> =
+        links.filter_map(|link| Some(link.canonicalize().ok()?.parent()?.to_owned())).collect();
     let known = KnownFiles::from(report);
     let mut neighbours = HashMap::new();
     let mut found = Vec::new();
@@ -53,11 +56,17 @@ pub(crate) fn find_vanished(report: SourcesReport, options: &LoadOptions) -> Vec
         else {
             continue;
         };
-        let Some((name, dir)) = followed.name_of(path).zip(Path::new(path).parent()) else { continue };
+        let Some(dir) = Path::new(path).parent() else { continue };
+        // A link may lead to the next file of a directory by now.
+        let former_target = || behind_links.contains(dir).then(|| PathBuf::from(path));
+        let Some(name) = followed.name_of(path).or_else(former_target) else { continue };
         let content = &state.version.content;
-        let is_same_file =
-            Path::new(path).metadata().is_ok_and(|metadata| Inode::of(&metadata) == state.inode);
-        if is_same_file && has_head(Path::new(path), content) {
+        if let Ok(metadata) = Path::new(path).metadata()
+            && Inode::of(&metadata) == state.inode
+            && has_head(Path::new(path), content)
+        {
+            let is_missed = metadata.len() > content.bytes && !is_listed(FileId::of(&metadata));
+            found.extend(is_missed.then(|| (name, PathBuf::from(path))));
             continue;
         }
         let candidates = neighbours.entry(dir).or_insert_with(|| {
@@ -66,14 +75,30 @@ pub(crate) fn find_vanished(report: SourcesReport, options: &LoadOptions) -> Vec
             files
         });
         let present = candidates.iter().find(|(other, _, inode)| {
-            (*inode == state.inode || may_be_rotated(path, &other.to_string_lossy()))
-                && has_content(other, content)
+            (*inode == state.inode || has_rotated_name(path, other)) && has_content(other, content)
         });
-        found.extend(present.map(|(present, ..)| (name, present.clone())));
+        let Some((present, ..)) = present else { continue };
+        found.push((name.clone(), present.clone()));
+        let later = candidates.iter().filter(|(other, ..)| is_later_rotation(path, present, other));
+        found.extend(later.map(|(other, ..)| (name.clone(), other.clone())));
     }
     // The newest are the likeliest to have unread lines.
     found.reverse();
     found
+}
+
+/// Returns whether `other` has had the path `path` after `rotated`, and was then moved beside it.
+fn is_later_rotation(path: &str, rotated: &Path, other: &Path) -> bool {
+    let modified = |file: &Path| file.metadata().and_then(|metadata| metadata.modified()).ok();
+    other != rotated
+        && other.parent() == rotated.parent()
+        && has_rotated_name(path, other)
+        && modified(other) >= modified(rotated)
+}
+
+fn has_rotated_name(path: &str, other: &Path) -> bool {
+    let other = other.to_string_lossy();
+    is_rotated_name(plain_name(path), plain_name(&other)) || path == without_compression(&other)
 }
 
 fn files_in(dir: &Path, depth: usize) -> Vec<(PathBuf, FileId, Inode)> {

@@ -141,6 +141,10 @@ impl Date {
         write!(out, "\"")
     }
 
+    pub(super) fn is_in_first_or_last_year(&self) -> bool {
+        matches!(self.numbers, [1 | 9999, ..])
+    }
+
     fn unambiguous(year: u32, month: u32, day: u32) -> Option<Date> {
         is_valid(year, month, day).then_some(Date {
             format: Format::Unambiguous,

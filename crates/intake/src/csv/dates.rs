@@ -14,6 +14,8 @@ enum Finding {
     NotRfc3339,
     /// No single pin reads all dates.
     MixedFormats,
+    /// A time zone can move a time of the first or the last year out of the range of timestamps.
+    NearLimit,
 }
 
 /// Whether the day or the month comes first.
@@ -29,7 +31,7 @@ pub(super) struct Dates {
     pub(super) count: u64,
     /// The format of the first date. It has no time if it is unambiguous, because one pin reads all such dates.
     format: Option<(Format, Option<Time>)>,
-    findings: u8,
+    findings: u16,
 }
 
 /// How the dates of a column can be read.
@@ -58,6 +60,7 @@ impl Dates {
             (Finding::ZonedTime, date.time.is_some_and(|time| !time.zone.is_empty())),
             (Finding::Fraction, date.time.is_some_and(|time| time.has_fraction)),
             (Finding::NotRfc3339, !date.is_rfc_3339),
+            (Finding::NearLimit, date.time.is_some() && date.is_in_first_or_last_year()),
         ];
         let findings = findings.iter().filter(|(_, holds)| *holds).fold(0, |all, (one, _)| all | bit(*one));
         // The directive for a fraction also reads a time without one.
@@ -84,6 +87,12 @@ impl Dates {
                 Order::MonthFirst => Finding::NotDayFirst,
             });
         }
+    }
+
+    /// Returns whether a column may read one of these dates and not another. Unambiguous dates have any spellings.
+    pub(super) fn may_fit_in_part(&self, column_has_format: bool) -> bool {
+        self.has(Finding::NearLimit)
+            || (column_has_format && matches!(self.format, Some((Format::Unambiguous, _))))
     }
 
     /// Returns the order that these dates prove, if any.
@@ -177,6 +186,6 @@ pub(super) fn format_of(kind: &str) -> Option<&str> {
     kind.split_once('(').map(|(_, format)| format)
 }
 
-fn bit(finding: Finding) -> u8 {
+fn bit(finding: Finding) -> u16 {
     1 << finding as u8
 }

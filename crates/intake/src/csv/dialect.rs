@@ -133,12 +133,20 @@ fn sample_rows(head: &[u8], delimiter: u8, options: &CsvOptions) -> Vec<SampleRo
 }
 
 /// Ranks a delimiter for a file that begins with its header or its data. The usual one wins if none splits the first row.
-fn fit_of(head: &[u8], delimiter: u8, options: &CsvOptions) -> (bool, bool, usize, usize, bool) {
+fn fit_of(head: &[u8], delimiter: u8, options: &CsvOptions) -> (bool, bool, bool, usize, usize, bool) {
     let sample = sample_rows(head, delimiter, options);
     let width = sample.first().map_or(0, |row| row.cells.len());
     let matching = sample.iter().filter(|row| row.cells.len() == width).count();
     let is_split = width > 1;
-    (width == options.columns.len(), is_split, matching, width, !is_split && delimiter == b',')
+    // Only the true delimiter shows that a quote in the first row is misplaced.
+    (
+        width == options.columns.len(),
+        is_split,
+        sample.is_empty(),
+        matching,
+        width,
+        !is_split && delimiter == b',',
+    )
 }
 
 /// Returns whether a cell could be a column name. Rules out the timestamps, brackets and `key=value` pairs of log

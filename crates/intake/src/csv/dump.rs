@@ -3,15 +3,18 @@
 /// How both write NULL, also in `ClickHouse`'s CSV.
 pub(super) const NULL: &[u8] = br"\N";
 
-/// Returns whether input with this escape character is a dump. Spark escapes quotes with a backslash too, but a dump never
-/// does.
+/// The line with which `PostgreSQL` ends the data.
+pub(super) const END: &[u8] = br"\.";
+
+/// Returns whether input with this escape character is a dump. Spark has it too, but only for quotes within quoted cells.
 pub(super) fn is_dump(head: &[u8], delimiter: u8, escape: Option<u8>) -> bool {
-    let mut escaped = head.iter().copied();
-    let mut has_escaped_quote = false;
-    while escaped.any(|byte| byte == b'\\') {
-        has_escaped_quote |= escaped.next() == Some(b'"');
-    }
-    (delimiter, escape) == (b'\t', Some(b'\\')) && !has_escaped_quote && !head.starts_with(b"\"")
+    let mut bytes = head.iter().copied();
+    let escaped: Vec<u8> =
+        std::iter::from_fn(|| bytes.any(|byte| byte == b'\\').then(|| bytes.next())?).collect();
+    let has_quoted_cell = || head.split(|byte| b"\t\n".contains(byte)).any(|cell| cell.starts_with(b"\""));
+    let is_quoted =
+        escaped.contains(&b'"') || (escaped.iter().all(|byte| *byte == b'\\') && has_quoted_cell());
+    (delimiter, escape) == (b'\t', Some(b'\\')) && !is_quoted
 }
 
 /// Appends the value of a cell. Returns `None` for an escape that no dump has.

@@ -142,10 +142,11 @@ impl Numbers {
     }
 
     /// Returns [`Numbers::samples`], and numbers with as many digits as any has. The largest is odd, so that a double
-    /// rounds it if it would round another.
+    /// rounds it if it would round another. A tenth of it is no Unix timestamp if it is one.
     pub(super) fn representatives(&self) -> Vec<String> {
         let mut numbers = self.samples();
         numbers.push((self.max | 1).to_string());
+        numbers.extend((self.max / 10 > self.min).then(|| (self.max / 10).to_string()));
         numbers.extend((self.scale > 0).then(|| format!("{}.{}", self.max, "1".repeat(self.scale))));
         numbers.extend(
             self.has_exponent.then(|| if self.exceeds_double { "1e999" } else { "1e300" }.to_owned()),

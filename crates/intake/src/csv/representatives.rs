@@ -1,7 +1,7 @@
 //! Makes a few records that stand for all rows of CSV. If these fit a table, so does each row, which then need not be
 //! converted to find that out.
 
-use crate::csv::cell::CellKind::Boolean;
+use crate::csv::cell::CellKind::{Boolean, CommaOrThousands, PointOrThousands};
 use crate::csv::column::{Column, Locale, Target};
 use crate::csv::conversion::{Conversion, Converted};
 use crate::csv::dates::Reading;
@@ -42,7 +42,11 @@ fn values_of(column: &Column, locale: Locale) -> Option<Vec<Vec<u8>>> {
             let is_regular = matches!(kind, JsonType::Number(_))
                 && column.first_non_number.is_none()
                 && !has_unclear_numbers(column, kind, locale);
-            is_regular.then(|| column.numbers.representatives().into_iter().map(String::into_bytes).collect())
+            let mut numbers = column.numbers.representatives();
+            // A number such as `1,200` was measured as a fraction.
+            let thousands = if kind == JsonType::Number(b',') { PointOrThousands } else { CommaOrThousands };
+            numbers.extend(column.kinds().has(thousands).then(|| "999999".to_owned()));
+            is_regular.then(|| numbers.into_iter().map(String::into_bytes).collect())
         }
         conversion @ Conversion::Date { .. } => {
             let has_one_format = match column.dates.reading(locale.order)? {
@@ -50,7 +54,10 @@ fn values_of(column: &Column, locale: Locale) -> Option<Vec<Vec<u8>>> {
                 Reading::Pin(_) | Reading::ConventionalPin(_) => column.dates.has_one_kind(),
                 Reading::Ambiguous(_) | Reading::Mixed => false,
             };
-            let first = column.first_date.as_ref().filter(|_| has_one_format && column.has_only_dates())?;
+            let has_format = matches!(&column.target, Target::Time { kind, .. } if kind.contains('('));
+            let is_uniform =
+                has_one_format && column.has_only_dates() && !column.dates.may_fit_in_part(has_format);
+            let first = column.first_date.as_ref().filter(|_| is_uniform)?;
             let mut value = Vec::new();
             (conversion.write(&first.text, || false, &mut value) == Converted::Written).then(|| vec![value])
         }

@@ -80,6 +80,9 @@ impl RowReader {
     pub(super) fn advance(&mut self, window: &mut Window<'_>) -> Result<bool, Error> {
         let next_line = window.line();
         while self.read(window)? {
+            if self.is_dump && window.record().trim_ascii() == dump::END {
+                continue;
+            }
             if self.cells().any(|cell| !cell.trim_ascii().is_empty()) {
                 self.follows_empty_line = self.line > next_line;
                 self.previous_cell_count = self.cell_count;

@@ -4,7 +4,6 @@ use std::io::Write;
 use std::net::TcpStream;
 use std::thread;
 
-use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::harness::samples::gzip;
@@ -15,18 +14,6 @@ const BODY_MEMORY: &str = r#"loghold_memory_reserved_bytes{use="bodies"}"#;
 const OTLP: &str = r#"{"resourceLogs":[{"scopeLogs":[{"logRecords":[{"body":{"stringValue":"a"}}]}]}]}"#;
 const JAVASCRIPT_HELPER: (&str, &str) =
     ("x-elastic-client-meta", "es=8.19.2,js=22.0.0,t=8.10.1,hc=22.0.0,h=bp");
-
-fn with_full_disk(options: &str) -> TestServer {
-    let mut server = TestServer::stopped();
-    server.write("full.toml", "keep-free = '900TiB'");
-    server.restart(&format!("--config full.toml {options}"));
-    server
-}
-
-fn free_the_disk(server: &TestServer) {
-    server.write("full.toml", "");
-    server.process().signal(Signal::HUP);
-}
 
 /// Starts a server whose stream `orders` takes no records until [`release_orders`], while other streams do.
 fn with_blocked_orders(options: &str) -> TestServer {
@@ -66,7 +53,7 @@ fn records_in(server: &TestServer, stream: &str) -> u64 {
 
 #[test]
 fn appends_wait_for_disk_space_and_one_whose_client_left_is_not_stored() {
-    let server = with_full_disk("--append-wait 2m");
+    let server = TestServer::with_full_disk("--append-wait 2m");
     let abandoned = begin(&server, "/v1/streams/a/records", r#"{"abandoned":true}"#);
     drop(abandoned);
     wait_until("the abandoned request is dropped", || server.metric(BODY_MEMORY) == Some(0));
@@ -78,7 +65,7 @@ fn appends_wait_for_disk_space_and_one_whose_client_left_is_not_stored() {
     ];
     server.get("/livez").expect(200);
     assert!(server.records("a").is_empty());
-    free_the_disk(&server);
+    server.set_disk_full(false);
     for (connection, status) in waiting {
         assert_contains(read_response(connection), &format!("HTTP/1.1 {status}"));
     }
@@ -88,7 +75,7 @@ fn appends_wait_for_disk_space_and_one_whose_client_left_is_not_stored() {
 
 #[test]
 fn a_wait_ends_with_its_time_or_a_shutdown_and_stores_nothing() {
-    let mut server = with_full_disk("--append-wait 100ms");
+    let mut server = TestServer::with_full_disk("--append-wait 100ms");
     assert_eq!(server.post("a", "{}").expect(503).headers["Retry-After"], "1");
     server.restart("--config full.toml --append-wait 10m");
     let waiting = begin(&server, "/v1/streams/a/records", "{}");
@@ -110,7 +97,7 @@ fn a_waiting_append_gives_its_memory_to_other_streams() {
 
 #[test]
 fn each_elasticsearch_client_gets_the_rejection_that_it_retries() {
-    let server = with_full_disk("");
+    let server = TestServer::with_full_disk("");
     let bulk =
         |(name, value)| server.request("POST", "/_bulk").header(name, value).body(item("a", &json!({})));
     for agent in ["Vector/0.50.0", "elastic-t-ruby/8.4.0", "Fluent-Bit", "elasticsearch-py/9.6.2", "curl/8"] {

@@ -16,7 +16,7 @@ fn append_reads_every_format_from_files_and_stdin() {
         ("a.json.gz", gzip(ARRAY)),
         ("a.zst", zstd(LINES)),
         ("wide.json", utf16(ARRAY)),
-        ("a.csv", b"id;total;name\r\n7;19,90;\r\n8;;Zo\xeb\r\n".into()),
+        ("a.csv", "id;total;name\r\n7;19,90;\r\n8;;Zoë\r\n".into()),
         ("a.txt", utf16("id\ttotal\tname\r\n7\t19,90\t\r\n8\t\tZoë\r\n")),
     ];
     for (index, (name, content)) in files.iter().enumerate() {
@@ -28,7 +28,7 @@ fn append_reads_every_format_from_files_and_stdin() {
         );
     }
     let names = files.map(|(name, _)| name).join(" ");
-    assert_eq!(server.run(&format!("append files {names}")).stdout, "appended 14 records to files\n");
+    assert_eq!(server.run(&format!("append files {names} --again")).stdout, "appended 14 records to files\n");
     assert_eq!(server.records("files"), RECORDS.repeat(7));
     assert_eq!(server.records("piped"), RECORDS.repeat(7));
 }

@@ -21,7 +21,7 @@ fn post_for_hints(server: &TestServer, stream: &str, body: &str) -> Vec<String> 
 /// Appends a file with the command, and returns its stderr.
 fn append(server: &TestServer, stream: &str, body: &str) -> String {
     server.write("a.csv", body);
-    server.run(&format!("append {stream} a.csv")).stderr
+    server.run(&format!("append {stream} a.csv --again")).stderr
 }
 
 fn strings(server: &TestServer, table: &str, column: &str) -> Value {

@@ -74,7 +74,7 @@ fn a_dropped_field_also_leaves_its_line() {
     server.wait_sealed();
     server.run("stream pin s _text 'fields(access_log)'");
     server.run("stream drop-column s remote_user --yes");
-    server.run("append s access.log");
+    server.run("append s access.log --again");
     server.wait_sealed();
     assert_eq!(rebuilt(&server, "s"), line("-").repeat(2));
     assert_eq!(server.column("s", "status"), json!([200, 200]));

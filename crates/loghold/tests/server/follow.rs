@@ -225,3 +225,81 @@ fn wrong_arguments_fail_at_the_start() {
     assert_contains(server.fail(3, "append s missing --follow"), "missing");
     assert_contains(server.fail(2, "append s d --follow --parse=nginz"), "--parse");
 }
+
+#[test]
+fn a_restarted_follower_finds_its_file_under_any_name_and_behind_a_link() {
+    for (followed, file, rotated) in [
+        ("d/app.log", "d/app.log", "d/app-2026-03-01.log"),
+        ("d/app.log", "d/app.log", "d/archive/yesterday"),
+        ("containers", "pods/web/0.log", "pods/web/0.log.20260301-101500"),
+    ] {
+        let server = TestServer::start("");
+        server.write(file, "a\n");
+        server.write("d/archive/other.log", "other\n");
+        std::fs::create_dir(server.path("containers")).unwrap();
+        std::os::unix::fs::symlink(server.path(file), server.path("containers/web.log")).unwrap();
+        let follower = Follower::start(&server, &format!("s {followed}"));
+        wait_for_lines(&server, "a");
+        drop(follower);
+
+        server.grow(file, "b\n");
+        server.rename(file, rotated);
+        server.write(file, "c\n");
+        let follower = Follower::start(&server, &format!("s {followed}"));
+        wait_for_lines(&server, "a b c");
+        assert_eq!(follower.notes(), "", "{rotated}");
+    }
+}
+
+#[test]
+fn a_restarted_follower_says_once_that_its_file_is_gone() {
+    let server = TestServer::start("");
+    server.write("d/app.log", "a\n");
+    let follower = Follower::start(&server, "s d/app.log");
+    wait_for_lines(&server, "a");
+    drop(follower);
+    server.write("d/app-audit.log", "a\nother\n");
+    server.remove("d/app.log");
+
+    for (line, lines) in [("b\n", "a b"), ("c\n", "a b c")] {
+        server.grow("d/app.log", line);
+        let follower = Follower::start(&server, "s d/app.log");
+        wait_for_lines(&server, lines);
+        assert_eq!(follower.notes().matches("warning: ").count(), 1, "{}", follower.notes());
+    }
+}
+
+#[test]
+fn a_restarted_follower_reads_the_former_target_of_its_link_and_the_rotations_that_it_has_missed() {
+    let server = TestServer::start("");
+    let link_to = |file: &str| std::os::unix::fs::symlink(server.path(file), server.path("current")).unwrap();
+    server.write("logs/monday", "a\n");
+    link_to("logs/monday");
+    server.write("d/app.log", "b\n");
+    let follower = Follower::start(&server, "s current d/app.log");
+    wait_for_lines(&server, "a b");
+    drop(follower);
+
+    server.grow("logs/monday", "c\n");
+    server.write("logs/tuesday", "d\n");
+    server.remove("current");
+    link_to("logs/tuesday");
+    server.grow("d/app.log", "e\n");
+    server.write("d/old/app.log.1", "f\n");
+    server.rename("d/app.log", "d/old/app.log.2");
+    server.write("d/app.log", "g\n");
+    let _follower = Follower::start(&server, "s current d/app.log");
+    wait_for_lines(&server, "a b c d e f g");
+}
+
+#[test]
+fn a_rotated_log_and_its_successor_may_have_the_same_long_banner() {
+    let server = TestServer::start("");
+    let banner = numbered("setting N is X", 0..60);
+    server.write("app.log", banner.clone() + "a\n");
+    let _follower = Follower::start(&server, "s app.log");
+    wait_for(&server, "SELECT count(*) AS n FROM s", &json!([{"n": 61}]));
+    server.rename("app.log", "app.log.1");
+    server.write("app.log", banner + "b\n");
+    wait_for(&server, "SELECT count(*) AS n FROM s", &json!([{"n": 122}]));
+}

@@ -8,7 +8,7 @@ use crate::harness::{SEAL_AT_ONCE, TestServer, assert_contains, pluck};
 #[track_caller]
 fn load(server: &TestServer, csv: &str) -> String {
     server.write("a.csv", csv);
-    server.run("append s a.csv").stderr
+    server.run("append s a.csv --again --lenient").stderr
 }
 
 #[track_caller]
@@ -63,11 +63,11 @@ fn the_table_decides_about_thousands_separators_or_the_file_is_refused() {
     load(&server, "pieces;w\n950;\n");
     for csv in ["comma;w\n1.200;\n2.5;\n", "comma,w\n\"1,234\",\n", "pieces;w\n1.200;\n"] {
         server.write("a.csv", csv);
-        assert_contains(server.fail(2, "append s a.csv"), "are ambiguous");
+        assert_contains(server.fail(2, "append s a.csv --again"), "are ambiguous");
     }
-    let error = server.fail(2, "append s a.csv");
+    let error = server.fail(2, "append s a.csv --again");
     server.run(error.split('`').nth(1).unwrap().trim_start_matches("loghold"));
-    server.run("append s a.csv --strict");
+    server.run("append s a.csv --again");
     assert_eq!(server.column("s", "pieces"), json!([null, null, null, null, 950.0, 1200.0]));
 }
 
@@ -97,7 +97,7 @@ fn strict_notices_rounding_a_code_in_a_path_and_a_full_table() {
         ("a.jsonl", "{\"other\":1}\n"),
     ] {
         server.write(file, records);
-        server.fail(2, &format!("append s {file} --strict"));
+        server.fail(2, &format!("append s {file}"));
     }
     assert_eq!(server.records("s").len(), 1);
 }
@@ -118,7 +118,8 @@ fn a_guessed_type_widens_and_a_pinned_one_does_not() {
     );
     server.run("append s 1.parquet");
     server.wait_sealed();
-    server.run("append s 2.parquet");
+    assert_contains(server.fail(2, "append s 2.parquet"), "1 value would not fit the table: fixed is long");
+    server.run("append s 2.parquet --lenient");
     assert_eq!(server.column("s", "fixed"), json!([1, null]));
     assert_eq!(server.column("s", "n"), json!([1.0, 2.5]));
     assert_eq!(server.column("s", "price::VARCHAR"), json!(["1.50", "100.25"]));
@@ -156,7 +157,7 @@ fn a_dry_run_prints_the_plan_and_changes_nothing() {
     server.run("append s d");
     server.write("d/b.csv", "N,city\n2.5,Oslo\nmany,Rome\n");
     let before = server.types("s");
-    let plan = server.run("append s d --resume --dry-run -o json").json();
+    let plan = server.run("append s d --lenient --dry-run -o json").json();
     assert_eq!(pluck(&plan["files"], "action"), json!(["skip", "append"]));
     assert_eq!([&plan["records"], &plan["misfits"]], [2, 1]);
     let column = |path: &str| {
@@ -176,14 +177,11 @@ fn strict_sends_nothing_if_a_value_would_not_fit() {
     load(&server, "n,w\n1,a\n");
     server.write("d/a.csv", "n,w,added\n2,b,c\n");
     server.write("d/b.jsonl", "{\"n\":3}\n{\"n\":\"many\"}\n");
-    assert_contains(
-        server.fail(2, "append s d --strict"),
-        "n is long (1 value, the first in record 2 of d/b.jsonl)",
-    );
+    assert_contains(server.fail(2, "append s d"), "n is long (1 value, the first in record 2 of d/b.jsonl)");
     server.pipe("n,w\n2,b\nmany,c\n", "append s --strict --format csv").exit(2);
     assert_eq!((server.records("s").len(), names(&server, "s")), (1, json!(["n", "w"])));
     server.pipe("n,w\n2,b\n", "append s --strict --format csv").exit(0);
-    server.run("append s d");
+    server.run("append s d --lenient");
     assert_eq!(server.column("s", "n"), json!([1, 2, 2, 3, null]));
 }
 
@@ -201,7 +199,7 @@ fn an_export_in_any_format_leaves_no_copy_of_a_dropped_value() {
             &file,
             server.run(&format!("query -o {format} 'SELECT * FROM old ORDER BY id'")).raw_stdout,
         );
-        server.run(&format!("append {stream} {file}"));
+        server.run(&format!("append {stream} {file} --lenient"));
         assert_eq!(server.types(&stream), json!({"id": "long", "card": "long"}), "{format}");
         assert_eq!(server.column(&stream, "_rest"), json!([null, r#"{"card":"5500-0000"}"#]), "{format}");
         server.run(&format!("stream drop-column {stream} card --yes"));

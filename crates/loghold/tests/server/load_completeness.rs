@@ -5,29 +5,23 @@ use serde_json::json;
 use crate::harness::samples::gzip;
 use crate::harness::{TestServer, assert_contains};
 
-/// Runs the command in backticks that a message suggests.
-fn follow_hint(server: &TestServer, message: &str) {
-    let command = message.split('`').find_map(|part| part.strip_prefix("loghold "));
-    server.run(command.expect(message));
-}
-
 #[test]
-fn a_row_without_its_line_break_fails_a_strict_load_until_the_files_are_declared_complete() {
+fn a_row_without_its_line_break_fails_a_load_until_the_files_are_declared_complete() {
     let server = TestServer::start("");
     server.write("in/sales.csv", "item\ntea\nmilk");
-    server.fail(4, "append s in --resume --strict --dry-run");
-    assert_contains(server.fail(4, "append s in --resume --strict"), "add --complete");
+    server.fail(4, "append s in --resume --dry-run");
+    assert_contains(server.fail(4, "append s in --resume"), "add --complete");
     assert_eq!(server.column("s", "item"), json!(["tea"]));
-    server.run("append s in --resume");
+    server.run("append s in --resume --lenient");
 
     for _ in 0..2 {
-        server.run("append s in --resume --strict --complete");
+        server.run("append s in --resume --complete");
         assert_eq!(server.column("s", "item"), json!(["tea", "milk"]));
     }
 
     server.write("in/cut.csv.gz", &gzip("item\nrice\n")[..20]);
-    server.run("append s in --resume");
-    server.fail(4, "append s in --resume --strict");
+    server.run("append s in --resume --lenient");
+    server.fail(4, "append s in --resume");
     server.fail(2, "append s in --resume --complete");
 }
 
@@ -35,7 +29,7 @@ fn a_row_without_its_line_break_fails_a_strict_load_until_the_files_are_declared
 fn a_waiting_row_whose_file_is_replaced_or_removed_fails_one_load() {
     let server = TestServer::start("");
     for (stream, first) in [("two", "item,n\ntea,1\nmilk,2"), ("one", "item,n\nmilk,2")] {
-        let load = format!("append {stream} {stream} --resume");
+        let load = format!("append {stream} {stream} --resume --lenient");
         let file = format!("{stream}/sales.csv");
         server.write(&file, first);
         server.run(&load);
@@ -62,13 +56,13 @@ fn a_loss_is_reported_by_its_own_job_also_beside_an_unfinished_file_and_for_an_e
     for (number, successor) in ["item\nrice\n", "item\n"].into_iter().enumerate() {
         let file = format!("in/{number}.csv");
         server.write(&file, format!("item\ntea{number}\nmilk"));
-        server.run("append s in --resume");
+        server.run("append s in --resume --lenient");
         server.write("in/o.csv.gz", &gzip("item\nsalt\n")[..20]);
         server.remove(&file);
         server.run("append s other --resume");
         server.write(&file, successor);
-        server.fail(4, "append s in --resume");
-        server.run("append s in --resume");
+        server.fail(4, "append s in --resume --lenient");
+        server.run("append s in --resume --lenient");
     }
 }
 
@@ -76,9 +70,9 @@ fn a_loss_is_reported_by_its_own_job_also_beside_an_unfinished_file_and_for_an_e
 fn the_only_row_of_an_export_is_loaded_once_when_it_is_complete() {
     let server = TestServer::start("");
     server.write("in/a.csv", "item,n\nmilk,2");
-    server.run("append s in --resume");
+    server.run("append s in --resume --lenient");
     server.grow("in/a.csv", "5\n");
-    server.run("append s in --resume");
+    server.run("append s in --resume --lenient");
     assert_eq!(server.column("s", "n"), json!([25]));
 }
 
@@ -86,11 +80,11 @@ fn the_only_row_of_an_export_is_loaded_once_when_it_is_complete() {
 fn a_waiting_row_in_a_directory_that_this_host_lacks_is_no_loss() {
     let server = TestServer::start("");
     server.write("in/a.log", "a\nb");
-    server.run("append s in --resume");
+    server.run("append s in --resume --lenient");
     // Another host has another directory at the same path.
     server.rename("in", "elsewhere");
     server.write("in/b.log", "c\n");
-    server.run("append s in --resume");
+    server.run("append s in --resume --lenient");
 }
 
 #[test]
@@ -110,13 +104,13 @@ fn a_renamed_column_is_noted_in_each_format_and_refused_by_a_strict_load() {
 
         let difference = "adds 1 column (nation), lacks 1 column (country)";
         assert_contains(
-            server.run(&format!("append {format} {format} --resume --dry-run")).stderr,
+            server.run(&format!("append {format} {format} --resume --lenient --dry-run")).stderr,
             difference,
         );
         let refusal = server.fail(2, &load);
         assert_contains(&refusal, &format!("2.{format} {difference}, which looks like a renaming"));
         assert_eq!(server.column(format, "city"), json!(["Oslo", "Lima"]));
-        follow_hint(&server, &refusal);
+        server.follow_hints(&refusal);
         server.run(&load);
         assert_eq!(server.column(format, "nation"), json!([null, null, "Italy"]));
     }
@@ -137,8 +131,8 @@ fn a_file_that_shares_no_column_is_refused_by_a_strict_load_and_a_web_page_is_ne
     server.write("1.csv", "city,country\nOslo,Norway\n");
     server.run("append s 1.csv --filename file");
     server.write("2.csv", "Rome,Italy\nLyon,France\n");
-    assert_contains(server.fail(2, "append s 2.csv --strict --filename file"), "shares no column");
-    server.run("append s 2.csv --strict --filename file --columns city,country");
+    assert_contains(server.fail(2, "append s 2.csv --filename file"), "shares no column");
+    server.run("append s 2.csv --filename file --columns city,country");
     assert_contains(server.pipe("a,b\nc,d\n", "append s --format csv").exit(0).stderr, "shares no column");
 
     for page in [
@@ -167,7 +161,7 @@ fn a_token_that_may_not_read_learns_only_how_many_columns_are_absent() {
     server.write("tokens", "0123456789abcdef0123456789abcdef append\n");
     server.restart("--http-token tokens");
     server.write("1.csv", "n,pay\n2,3\n");
-    let refusal = server.fail(2, "append s 1.csv --strict --token-file tokens");
+    let refusal = server.fail(2, "append s 1.csv --token-file tokens");
     assert_contains(&refusal, "adds 1 column (pay), lacks 1 column, which");
     assert!(!refusal.contains("salary"));
 }
@@ -182,7 +176,7 @@ fn an_edited_parquet_file_is_recognized_by_rows_beyond_those_that_are_all_hashed
     export("0, 300000");
     server.run("append s in --resume");
     export("5001, 300000");
-    assert_contains(server.fail(4, "append s in --resume"), "as an edited file would");
+    assert_contains(server.fail(4, "append s in --resume"), "as an edited file");
 }
 
 #[test]

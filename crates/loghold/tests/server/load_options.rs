@@ -65,7 +65,7 @@ fn paths_add_columns_in_all_formats_and_files_about_the_data_add_no_rows() {
         server.column("s", "file"),
         json!(["d/month=01/a.csv", "d/month=02/b.jsonl", "d/month=12/c.parquet"])
     );
-    assert_contains(server.fail(2, "append s d --filename n"), "--filename");
+    assert_contains(server.fail(2, "append t d --filename n"), "--filename");
 
     server.write("d/notes.txt", "Exported daily.\n");
     assert_contains(server.fail(2, "append t d"), "d/notes.txt");

@@ -20,7 +20,7 @@ fn a_growing_file_gives_each_event_once_and_whole() {
     let log = format!("\tat the.End(of an earlier trace)\n{}\n", EVENTS.join("\n"));
     for piece in log.as_bytes().chunks(23) {
         server.grow("app.log", piece);
-        server.run("append s app.log --resume --multiline");
+        server.run("append s app.log --resume --lenient --multiline");
     }
     let mut expected = vec!["\tat the.End(of an earlier trace)"];
     expected.extend(&EVENTS[..3]);
@@ -28,7 +28,7 @@ fn a_growing_file_gives_each_event_once_and_whole() {
 
     server.grow("app.log", "  continued\r\n\r\nINFO next\n");
     assert_contains(server.fail(2, "append s app.log --resume"), "give the same --multiline");
-    server.run("append s app.log --resume --multiline");
+    server.run("append s app.log --resume --lenient --multiline");
     assert_eq!(server.column("s", "_text")[4], format!("{}\n  continued", EVENTS[3]));
     assert_eq!(server.records("s").len(), 5);
 }
@@ -41,7 +41,7 @@ fn a_file_that_was_begun_line_by_line_is_finished_so() {
     server.grow("logs/a.log", "INFO b\n  2\n");
     server.write("logs/b.log", "INFO c\n  3\nINFO d\n");
     assert_contains(
-        server.run("append s logs --resume --multiline").stderr,
+        server.run("append s logs --resume --lenient --multiline").stderr,
         "a.log was begun without --multiline",
     );
     assert_eq!(server.column("s", "_text"), json!(["INFO a", "  1", "INFO b", "  2", "INFO c\n  3"]));
@@ -74,10 +74,9 @@ fn a_trace_that_follows_an_appended_event_is_not_lost_and_json_stays_json() {
     server.run("append s a.log --multiline");
     for more in ["Traceback:\n", "  crash\n", "INFO restarted\nINFO up\n"] {
         server.grow("a.log", more);
-        server.run("append s a.log --multiline --resume");
+        server.run("append s a.log --multiline --resume --lenient");
     }
-    let expected =
-        json!([null, "panic: a\n  at b", "INFO idle", "INFO idle\nTraceback:\n  crash", "INFO restarted"]);
+    let expected = json!([null, "panic: a\n  at b", "INFO idle", "Traceback:\n  crash", "INFO restarted"]);
     assert_eq!(server.column("s", "_text"), expected);
     server.replace("a.log", "panic: a", "panic: A");
     assert_contains(server.fail(2, "append s a.log --resume --as-known --format lines"), "with --multiline");
@@ -86,7 +85,7 @@ fn a_trace_that_follows_an_appended_event_is_not_lost_and_json_stays_json() {
 #[test]
 fn the_last_event_waits_only_for_seconds_and_a_rotation_does_not_lose_it_silently() {
     let server = TestServer::start("");
-    let resume = |files: &str| server.run(&format!("append s {files} --multiline --resume")).stderr;
+    let resume = |files: &str| server.run(&format!("append s {files} --multiline --resume --lenient")).stderr;
     let pause = |name: &str| {
         let file = File::options().append(true).open(server.path(name)).unwrap();
         file.set_modified(file.metadata().unwrap().modified().unwrap() - Duration::from_mins(1)).unwrap();
@@ -98,7 +97,7 @@ fn the_last_event_waits_only_for_seconds_and_a_rotation_does_not_lose_it_silentl
     assert_contains(resume("app.log"), "the last event waits");
     server.rename("app.log", "app.log.1");
     server.write("app.log", "INFO d\nINFO e\n");
-    let notes = server.fail(4, "append s app.log --multiline --resume");
+    let notes = server.fail(4, "append s app.log --multiline --resume --lenient");
     assert_contains(notes, "app.log was replaced or removed before its last record was appended");
     pause("app.log.1");
     pause("app.log");
@@ -131,7 +130,7 @@ fn joined_lines_and_their_zone_survive_an_erasure_and_a_restored_backup() {
     server.restore("copy");
     server.restart("");
     server.grow("a.log", event(3) + &event(4));
-    server.run("append s a.log --multiline --resume");
+    server.run("append s a.log --multiline --resume --lenient");
     let rows = server.rows("SELECT strftime(time, '%R ') || message AS line FROM s ORDER BY _record");
     assert_eq!(pluck(&rows, "line"), json!(["08:32 event 2\n  at 2", "08:33 event 3\n  at 3"]));
 }

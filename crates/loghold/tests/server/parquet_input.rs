@@ -48,7 +48,7 @@ fn with_export() -> TestServer {
 #[test]
 fn an_export_copies_a_stream_with_its_keys_types_and_misfits() {
     let server = with_export();
-    let notes = server.run("append new old.parquet --like old").stderr;
+    let notes = server.run("append new old.parquet --like old --lenient").stderr;
     assert_contains(notes, "not copied: _appended_at, _record");
     assert_eq!(server.types("new"), server.types("old"));
     assert_eq!(rows(&server, "new"), rows(&server, "old"));
@@ -63,7 +63,7 @@ fn an_export_copies_a_stream_with_its_keys_types_and_misfits() {
 #[test]
 fn an_export_without_its_stream_has_the_same_cells_and_misfits() {
     let server = with_export();
-    assert_contains(server.run("append new old.parquet").stderr, "--like");
+    assert_contains(server.run("append new old.parquet --lenient").stderr, "--like");
     let cells = |table| {
         server.rows(&format!("SELECT * EXCLUDE (_appended_at, _rest, _exact) FROM {table} ORDER BY _record"))
     };
@@ -80,7 +80,10 @@ fn the_cells_of_a_changed_export_win_over_its_original_spellings() {
     let server = TestServer::start("");
     server.append("old", "{\"n\":1,\"secret\":1}\n{\"n\":\"2\",\"secret\":\"2\"}\n{\"n\":\"x\"}\n");
     export(&server, "a.parquet", "SELECT n * 10 AS n, _record, _rest, _exact FROM old ORDER BY _record");
-    assert_contains(server.run("append new a.parquet").stderr, "original spellings in _exact are not copied");
+    assert_contains(
+        server.run("append new a.parquet --lenient").stderr,
+        "original spellings in _exact are not copied",
+    );
     assert_eq!(server.run("tail new").stdout, "{\"n\":10}\n{\"n\":20}\n{\"n\":\"x\"}\n");
     export(&server, "b.parquet", "SELECT coalesce(n, 0) AS n, _record, _rest FROM old ORDER BY _record");
     for (stream, option) in [("b", ""), ("c", "--like old")] {
@@ -137,7 +140,7 @@ fn masked_and_omitted_values_do_not_come_back_through_system_columns() {
 
     // The misfits of a column that looks unchanged are copied, and named.
     export(&server, "a", "SELECT id, card, named_struct('a', o.a) AS o, _rest FROM old");
-    let notes = server.run("append c a --like old").stderr;
+    let notes = server.run("append c a --like old --lenient").stderr;
     assert_contains(&notes, "masks one of these columns: card (1 value)");
     assert_contains(&notes, "omitted their column: l (1 value), o.card (1 value)");
 }
@@ -147,11 +150,11 @@ fn a_line_is_copied_from_raw_only_if_its_text_is_unchanged() {
     let server = TestServer::start("");
     server.pipe(b"card 4111 \xff\n4111\n[1]\n\x01\x02\n", "append old --format lines").exit(0);
     export(&server, "a", "SELECT * FROM old ORDER BY _record");
-    server.run("append same a");
+    server.run("append same a --lenient");
     assert_eq!(server.records("same"), server.records("old"));
 
     export(&server, "a", "SELECT * REPLACE (replace(_text, '4111', 'x') AS _text) FROM old ORDER BY _record");
-    assert_contains(server.run("append masked a").stderr, "not from its original record");
+    assert_contains(server.run("append masked a --lenient").stderr, "not from its original record");
     assert_eq!(
         logged(&server, "masked"),
         "{\"_text\":\"card x \u{fffd}\"}\n{\"_text\":\"x\"}\n[1]\n\x01\x02"
@@ -161,7 +164,7 @@ fn a_line_is_copied_from_raw_only_if_its_text_is_unchanged() {
     let error = server.fail(2, "append kept a --like old");
     let quoted: Vec<&str> = error.split('`').skip(1).step_by(2).collect();
     export(&server, "a", &format!("{} FROM old ORDER BY _record", quoted.concat()));
-    server.run("append kept a --like old");
+    server.run("append kept a --like old --lenient");
     assert_eq!(server.column("kept", "rest"), json!([null, "4111", "[1]", null]));
 }
 
@@ -205,7 +208,7 @@ fn new_columns_get_the_common_types_of_the_files_and_existing_ones_stay() {
         r#"SELECT 1 AS id, 1700000000 AS created, '2026-03-01' AS code, 1 AS "km/h", 1 AS n"#,
     );
     export(&server, "b", "SELECT 2 AS id, CAST('0.10' AS DECIMAL(4,2)) AS n, CAST(NULL AS DATE) AS day");
-    let notes = server.run("append s a b").stderr;
+    let notes = server.run("append s a b --lenient").stderr;
     assert_contains(&notes, "id (text instead of long)");
     assert_contains(&notes, "the files have different types");
     let expected =
@@ -235,16 +238,17 @@ fn partition_directories_become_columns_even_of_identical_files() {
 }
 
 #[test]
-fn a_known_file_with_other_partition_values_is_not_resumed() {
+fn a_known_file_that_has_moved_to_another_partition_is_refused() {
     let server = TestServer::start("");
     export(&server, "lake/day=1/part.parquet", "SELECT 1 AS n");
     server.run("append s lake");
+    server.remove("lake/day=1");
     for moved in ["lake/day=2/part.parquet", "part.parquet"] {
         export(&server, moved, "SELECT 1 AS n");
         let error = server.fail(4, &format!("append s {moved} --resume"));
         assert_contains(error, &format!("{moved}: its content was appended before with other key=value"));
     }
-    server.run("append s lake/day=2");
+    server.run("append s lake/day=2 --again");
     server.run("append s lake --resume");
     assert_eq!(server.column("s", "day"), json!([1, 2]));
 
@@ -268,7 +272,7 @@ fn the_directories_of_table_formats_are_rejected() {
         for below in ["", "/t", "/t/data"] {
             assert_contains(server.fail(2, &format!("append s {format}{below}")), &problem);
         }
-        assert_contains(server.run(&format!("append s {format}/t/data/a.parquet")).stderr, &problem);
+        assert_contains(server.run(&format!("append s {format}/t/data/a.parquet --again")).stderr, &problem);
     }
     server.write("plain/metadata/book.metadata.json", r#"{"n":2}"#);
     server.run("append s plain");

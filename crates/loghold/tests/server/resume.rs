@@ -101,12 +101,6 @@ fn a_directory_is_loaded_in_order_and_what_is_skipped_is_named() {
     assert_contains(server.fail(3, "append s s3://bucket/a.json"), "only local files");
 }
 
-/// Runs one of the two commands in the hint of a refusal.
-fn follow_hint(server: &TestServer, error: &str, has_as_known: bool) {
-    let mut commands = error.split('`').filter_map(|part| part.strip_prefix("loghold "));
-    server.run(commands.find(|command| command.contains("--as-known") == has_as_known).expect(error));
-}
-
 #[test]
 fn a_file_is_followed_through_growth_renaming_and_compression() {
     let server = TestServer::start("");
@@ -127,7 +121,7 @@ fn a_file_is_followed_through_growth_renaming_and_compression() {
     let sources = server.get("/v1/streams/s/sources").expect(200).json();
     assert_eq!(sources["sources"].as_array().unwrap().len(), 1);
 
-    assert_contains(server.run("append s renamed.zst").stderr, "--resume sends only what is missing");
+    assert_contains(server.run("append s renamed.zst --again").stderr, "appended again");
     assert_eq!(logged(&server).len(), 10);
 }
 
@@ -158,7 +152,11 @@ fn an_edited_file_is_refused_by_name_and_the_others_load() {
         server.write("d/b.jsonl", lines(20..21));
         let error = server.fail(4, "append s d --resume");
         assert_contains(&error, "1 file refused: d/a.jsonl");
-        follow_hint(&server, &error, is_known);
+        if is_known {
+            server.run("append s d/a.jsonl --as-known");
+        } else {
+            server.run("append s d/a.jsonl --again");
+        }
         assert_eq!(resume(&server, "d"), [0, 6]);
         assert_eq!(logged(&server), expected);
     }
@@ -170,12 +168,12 @@ fn a_new_file_that_begins_like_a_known_one_is_not_taken_for_it() {
     server.write("stock-0301.jsonl", lines(0..2));
     resume(&server, "stock-0301.jsonl");
     server.write("stock-0302.jsonl", lines(0..3));
-    let error = server.fail(4, "append s stock-0302.jsonl --resume");
-    follow_hint(&server, &error, false);
-    // Where the known files are present, there is no doubt.
+    assert_contains(server.fail(4, "append s stock-0302.jsonl --resume"), "--again");
+    server.run("append s stock-0302.jsonl --again");
     server.write("stock-0303.jsonl", lines(0..4));
-    assert_eq!(resume(&server, "stock-0301.jsonl stock-0302.jsonl stock-0303.jsonl"), [4, 5]);
-    assert_eq!(logged(&server), [0, 1, 0, 1, 2, 0, 1, 2, 3]);
+    server.follow_hints(&server.fail(4, "append s stock-0301.jsonl stock-0302.jsonl stock-0303.jsonl"));
+    assert_eq!(resume(&server, "stock-0301.jsonl stock-0302.jsonl stock-0303.jsonl"), [0, 9]);
+    assert_eq!(logged(&server), [0, 1, 0, 1, 2, 3]);
 }
 
 #[test]
@@ -244,10 +242,10 @@ fn an_invalid_file_does_not_stop_the_others_and_loads_once_it_is_repaired() {
 fn a_half_written_line_waits_until_it_is_complete_or_old() {
     let server = TestServer::start("");
     server.write("a.csv", "n,amount\n1,100\n2,12");
-    let report = server.run("append s a.csv --resume -o json").json();
+    let report = server.spawn("append s a.csv --resume -o json").exit(4).json();
     assert_eq!([&report["records"], &report["waiting"]], [&json!(1), &json!(["a.csv"])]);
     server.grow("a.csv", "34\n3,5");
-    assert_eq!(resume(&server, "a.csv"), [1, 1]);
+    assert_eq!(resume(&server, "a.csv --lenient"), [1, 1]);
     let file = std::fs::File::options().append(true).open(server.path("a.csv")).unwrap();
     file.set_modified(std::time::UNIX_EPOCH).unwrap();
     assert_eq!(resume(&server, "a.csv"), [1, 2]);
@@ -273,13 +271,17 @@ fn paths_outlive_a_truncation_a_trim_and_a_restore() {
 }
 
 #[test]
-fn equal_files_and_prefixes_in_one_command_are_different_files() {
+fn equal_files_and_prefixes_that_are_sent_again_are_different_files() {
     let server = TestServer::start("");
     server.write("d/a.jsonl", lines(0..1));
     server.write("d/b.jsonl", lines(0..1));
     server.write("d/c.jsonl", lines(0..2));
     server.run("append s d/a.jsonl");
-    assert_contains(server.run("append s d --resume").stderr, "identical to an earlier file");
+    assert_contains(server.fail(4, "append s d"), "2 files refused");
+    assert_contains(
+        server.run("append s d/b.jsonl d/c.jsonl --again").stderr,
+        "identical to an earlier file",
+    );
     assert_eq!(resume(&server, "d"), [0, 4]);
     assert_eq!(logged(&server), [0, 0, 0, 1]);
 }
@@ -290,10 +292,11 @@ fn a_line_that_was_cut_follows_whole() {
     server.write("app.log", "started\nrea");
     server.run("append s app.log");
     server.write("app.log", "started\nready\nstopped");
-    assert_contains(server.run("append s app.log --resume").stderr, "the middle of a line");
+    let refusal = server.fail(4, "append s app.log --resume");
+    server.follow_hints(&refusal.replace("--as-known", "--as-known --lenient"));
     server.write("app.log", "started\nready\nstopped\nagain\n");
     assert_eq!(resume(&server, "app.log"), [2, 2]);
-    assert_eq!(server.records("s"), ["started", "rea", "ready", "stopped", "again"].map(str::as_bytes));
+    assert_eq!(server.column("s", "_text"), json!(["started", "ready", "stopped", "again"]));
 }
 
 #[test]
@@ -351,7 +354,7 @@ fn a_file_whose_rows_were_given_up_is_neither_skipped_silently_nor_sent() {
     server.write("d/c.jsonl", lines(2..3));
     let error = server.fail(4, "append s d --resume");
     assert_contains(&error, "d/a.jsonl: the stream may have lost some of its records");
-    follow_hint(&server, &error, false);
+    server.run("append s d/a.jsonl --again");
     assert_eq!(resume(&server, "d"), [0, 3]);
     assert_eq!(server.column("s", "n"), json!([1, 2, 0]));
 }

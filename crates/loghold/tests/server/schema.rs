@@ -29,6 +29,8 @@ fn a_suggested_pin_keeps_the_earlier_cells_or_says_what_it_does_to_them() {
     let server = TestServer::start("");
     let wide = "1".repeat(35);
     server.append("s", format!(r#"{{"wide":{wide},"at":1500000000,"ts":1500000000.5}}"#));
+    // Among so many timestamps, one other number promotes no column.
+    server.append("s", r#"{"ts":1500000000}"#.repeat(100));
     server.append("s", r#"{"at":"2026-01-01T00:00:00Z"}{"wide":0.5,"at":12,"ts":12}"#);
     wait_until("the type mismatches are counted", || server.show("s")["misfits"] == 3);
     let shown = server.run("stream show s").stdout;
@@ -37,7 +39,8 @@ fn a_suggested_pin_keeps_the_earlier_cells_or_says_what_it_does_to_them() {
     assert_contains(&shown, "pin s ts long");
     assert_contains(&shown, "earlier values with a fraction then move to _rest");
     server.run("stream pin s wide text");
-    assert_eq!(server.column("s", "wide"), json!([wide, null, "0.5"]));
+    let rows = server.rows("SELECT wide FROM s WHERE wide IS NOT NULL ORDER BY _record");
+    assert_eq!(rows, json!([{"wide": wide}, {"wide": "0.5"}]));
 }
 
 #[test]

@@ -264,7 +264,7 @@ fn stored_source_progress_tells_which_files_may_have_lost_records() {
     assert_eq!(server.by_record("lost"), json!({"2": 2, "3": 3, "5": 5}));
 
     let doubtful = "lost files/lost/1.jsonl files/lost/4.jsonl";
-    server.run(&format!("append {doubtful}"));
+    server.run(&format!("append {doubtful} --again"));
     assert_eq!(resume(&server, doubtful), [0, 2]);
     assert_eq!(server.column("lost", "n"), json!([2, 3, 5, 1, 4]));
 }
@@ -363,4 +363,39 @@ fn stored_wrapped_lines_are_rebuilt_with_their_objects() {
         json!([{"n": 1, "file": "a.log"}, {"n": 2, "file": null}])
     );
     assert_eq!(rebuilt(&server, "s"), "{\"_text\":\"n=1\",\"file\":\"a.log\"}\n{\"_text\":\"n=2\"}\n");
+}
+
+/// In `before-rule-6`, all three rows are sealed. The second and third have a misfit in each of `day`, `at` and `took_time`.
+#[test]
+fn rows_from_before_rule_6_keep_their_values_until_the_suggested_pins() {
+    let mut server = TestServer::from_fixture("before-rule-6");
+    server.restart(SEAL_AT_ONCE);
+    let counts = "SELECT count(day) AS day, count(at) AS at, count(took_time) AS took FROM s";
+    assert_eq!(server.rows(counts), json!([{"day": 1, "at": 1, "took": 1}]));
+    server.query("SELECT version FROM s").expect(400);
+    server.seal("s", r#"{"at":"2026-03-04 10:00:00 +0000","@version":"1"}"#);
+    assert_eq!(server.rows(counts), json!([{"day": 1, "at": 2, "took": 1}]));
+    assert_eq!(server.column("s", "version_1"), json!(["1"].repeat(4)));
+
+    let shown = server.show("s");
+    for column in shown["columns"].as_array().unwrap().iter().filter(|column| column["misfits"] != 0) {
+        server.run(&format!("stream pin s {} {}", column["path"], column["mend"]));
+    }
+    assert_eq!(server.rows(counts), json!([{"day": 3, "at": 4, "took": 3}]));
+}
+
+/// In `shapes-6`, a promoted column, a renamed one and a table-only record are sealed, and in the log.
+#[test]
+fn stored_promotions_names_and_table_only_records_are_read() {
+    let mut server = TestServer::from_fixture("shapes-6");
+    server.restart("--keep all");
+    assert_eq!(
+        server.column("s", "[day::text, version_1, version_2]"),
+        json!([
+            ["2026-03-01T00:00:00", "1", null],
+            ["2026-03-02T10:00:00", null, "2.4"],
+            [null, null, "old"]
+        ])
+    );
+    assert_eq!(server.record_ids("s"), json!([1, 2]));
 }

@@ -2,6 +2,8 @@
 //!
 //! The producer runs inference itself, on an *excerpt*: the part of the table's schema with the columns that it writes.
 
+use std::time::SystemTime;
+
 use rtrans::{RecordRef, TransId, TypeNo};
 
 use crate::inference::names::TEXT;
@@ -14,6 +16,8 @@ use crate::inference::tree::{DryRunState, Shape};
 pub struct DryRun {
     rows: RowBuilder,
     next_id: TransId,
+    /// A timestamp without a year gets it from this.
+    arrival: SystemTime,
 }
 
 impl Shape {
@@ -53,11 +57,11 @@ impl Shape {
 
 impl DryRun {
     /// Starts from `shape` with `pins` applied. Records are numbered from 1.
-    pub fn new(mut shape: Shape, pins: &[Pin]) -> DryRun {
+    pub fn new(mut shape: Shape, pins: &[Pin], arrival: SystemTime) -> DryRun {
         for pin in pins {
             shape.pin(pin);
         }
-        DryRun { rows: RowBuilder::new(shape), next_id: TransId::FIRST }
+        DryRun { rows: RowBuilder::new(shape), next_id: TransId::FIRST, arrival }
     }
 
     /// Adds the next record.
@@ -65,7 +69,12 @@ impl DryRun {
         if self.rows.is_full() || self.rows.is_full_for(bytes) {
             self.rows.discard();
         }
-        self.rows.add(RecordRef { id: self.next_id, type_no: TypeNo(0), appended_at: None, bytes });
+        self.rows.add(RecordRef {
+            id: self.next_id,
+            type_no: TypeNo(0),
+            appended_at: Some(self.arrival),
+            bytes,
+        });
         self.next_id = self.next_id.next();
     }
 

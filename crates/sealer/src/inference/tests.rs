@@ -196,18 +196,18 @@ fn a_misfit_costs_its_cell_and_is_counted_with_the_pin_that_mends_it() {
 }
 
 #[test]
-fn a_time_that_a_cell_would_cut_or_shift_is_a_misfit_until_a_person_pins_the_column() {
+fn a_time_that_a_cell_would_cut_or_shift_is_a_misfit_until_the_column_is_promoted() {
     let records = [
-        r#"{"d":"2024-01-01","l":"2024-01-01 10:00:00","b":true}"#,
-        r#"{"d":"2024-01-02T23:00:00-05:00","l":"2024-01-01 10:00:00+05","b":"FALSE"}"#,
+        r#"{"d":"2024-01-01","l":"2024-01-01 10:00:00"}"#,
+        r#"{"d":"2024-01-02T23:00:00-05:00","l":"2024-01-01 10:00:00+05"}"#,
     ];
     let (mut shape, rows) = table(&records);
     assert_eq!(texts(&rows, "_rest"), [None, Some(records[1])]);
-    for column in shape.columns() {
-        assert!(shape.pin(&Pin::new(&column.path, &column.suggested_kind.unwrap().to_string()).unwrap()));
+    for promotion in shape.promotions_for_values() {
+        assert!(shape.pin(&promotion));
     }
     let (shape, rows) = fold(shape, &records.map(str::to_owned), &mut || false);
-    assert_eq!((types(&shape).as_str(), texts(&rows, "_rest")), ("d:time l:time b:bool", vec![None, None]));
+    assert_eq!((types(&shape).as_str(), texts(&rows, "_rest")), ("d:time l:time", vec![None, None]));
 }
 
 #[test]
@@ -463,8 +463,7 @@ fn the_advised_pin_takes_every_misfit() {
     for (values, wanted) in [
         (&["1500000000", "12"][..], Kind::Long),
         (&["1500000000", "12", "0.5"], Kind::Double),
-        (&["1500000000", "\"1500000000\""], Kind::Time),
-        (&["\"2026-03-01\"", "\"2 March 2026\""], Kind::Time),
+        (&["\"2026-03-01\"", "\"2 March 2026 09:30 +0100\""], Kind::Time),
         (&["1500000000", "12", "\"slow\""], Kind::Text),
     ] {
         let records: Vec<_> = values.iter().map(|value| format!(r#"{{"response_time":{value}}}"#)).collect();
@@ -513,7 +512,7 @@ fn a_note_names_the_cause_of_each_refused_key_and_its_pin() {
 #[test]
 fn a_key_that_rule_1_has_refused_gets_no_column_later() {
     let records: Vec<_> = (0..130).map(|n| format!(r#"{{"r":{{"k{n}":1}}}}"#)).collect();
-    let first = String::from_utf8(Shape::new(&[]).encode()).unwrap().replace(r#""rule":5"#, r#""rule":1"#);
+    let first = String::from_utf8(Shape::new(&[]).encode()).unwrap().replace(r#""rule":6"#, r#""rule":1"#);
     let (mut shape, _) = fold(Shape::decode(first.as_bytes()).unwrap(), &records, &mut || false);
     shape.upgrade_rule_at(1);
     let (shape, _) = fold(shape, &records, &mut || false);

@@ -210,7 +210,9 @@ impl TopicFetch {
             let offset = match u64::try_from(request.fetch_offset) {
                 Ok(offset) if (offsets.start..=offsets.end).contains(&offset) => offset,
                 Ok(offset)
-                    if stream.is_erased_up_to_start(topic, partition, offset).map_err(to_kafka_error)? =>
+                    if stream
+                        .has_nothing_up_to_start(topic, partition, offset)
+                        .map_err(to_kafka_error)? =>
                 {
                     offsets.start
                 }

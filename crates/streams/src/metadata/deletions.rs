@@ -26,6 +26,9 @@ pub(crate) struct Deletions {
     /// The records up to this one must leave the log, because they have the values of a dropped column.
     pub(crate) purged_upto: u64,
     pub(crate) drops: Vec<EndedDrop>,
+    /// The table-only records that were trimmed early. A consumer that stands among them has missed nothing.
+    #[serde(default, skip_serializing_if = "IdSet::is_empty")]
+    pub(crate) table_only: IdSet,
 }
 
 /// A drop of a column that is accepted again.
@@ -57,6 +60,7 @@ impl Deletions {
             listed_upto: self.listed_upto.max(other.listed_upto),
             purged_upto: self.purged_upto.max(other.purged_upto),
             drops: self.drops.iter().chain(new_drops).cloned().collect(),
+            table_only: self.table_only.union(&other.table_only),
         }
     }
 
@@ -112,6 +116,7 @@ impl Deletions {
             listed_upto: self.listed_upto,
             purged_upto: limit(self.purged_upto),
             drops,
+            table_only: self.table_only.without(&self.table_only.within(first..last + 1)),
         }
     }
 }

@@ -31,6 +31,12 @@ impl NamedStream {
         if runs.epoch == self.log().first_epoch() { runs.ids.clone() } else { IdSet::default() }
     }
 
+    /// Returns whether the last `count` records before the log's start were only for the table.
+    pub(crate) fn begins_after_table_only(&self, first: u64, count: u64) -> bool {
+        let trimmed = &self.state.metadata().deletions.table_only;
+        count > 0 && first.checked_sub(count).is_some_and(|from| trimmed.first_absent(from) >= first)
+    }
+
     /// Moves consumers past the table-only records ahead of them, and trims the sealed ones with which the log begins.
     pub(super) fn release_table_only(&self) -> Result<(), Error> {
         if self.ensure_ids_final().is_err() {
@@ -45,8 +51,10 @@ impl NamedStream {
         };
 
         let first = log.first_id();
-        let mut consumers = log.consumers()?;
-        consumers.retain(|consumer| !self.is_internal_consumer(&consumer.name));
+        let (internal, consumers): (Vec<_>, Vec<_>) =
+            log.consumers()?.into_iter().partition(|consumer| self.is_internal_consumer(&consumer.name));
+        let first_unsealed =
+            internal.iter().map(|consumer| TransId::after(consumer.position)).min().unwrap_or(first);
         let starts =
             consumers.iter().map(|consumer| TransId::after(consumer.position).max(first)).chain([first]);
         let mut ids = known.clone();
@@ -57,7 +65,7 @@ impl NamedStream {
             ends.extend(end);
         }
         let has_new = ids != known;
-        let before = ids.first_absent(first.get());
+        let before = ids.first_absent(first.get()).min(first_unsealed.get());
         *locked(&self.state.table_only) = TableOnlyRuns { ids, ends, epoch };
 
         if has_new {
@@ -65,6 +73,12 @@ impl NamedStream {
             self.skip_unreadable();
         }
         if before > first.get() {
+            let trimmed = first.get()..before;
+            if self.state.metadata().deletions.table_only.first_absent(trimmed.start) < trimmed.end {
+                self.state.update_metadata(|metadata, _| {
+                    metadata.deletions.table_only.insert_range(trimmed.clone());
+                })?;
+            }
             self.trim_best_effort(&Trim { before: Some(before), seen_by_all: true, ..Trim::default() });
         }
         Ok(())

@@ -37,6 +37,16 @@ impl TestServer {
         self.spawn(line).exit(code).stderr
     }
 
+    /// Runs each `loghold` command that a message has in backticks.
+    #[track_caller]
+    pub(crate) fn follow_hints(&self, message: &str) {
+        let commands: Vec<_> = message.split('`').filter_map(|part| part.strip_prefix("loghold ")).collect();
+        assert!(!commands.is_empty(), "no command in: {message}");
+        for command in commands {
+            self.run(command);
+        }
+    }
+
     /// Starts a command, and writes `input` to its stdin, which stays open.
     pub(crate) fn pipe(&self, input: impl AsRef<[u8]>, line: &str) -> Process {
         let mut process = self.spawn(line);

@@ -40,6 +40,8 @@ pub(crate) const SHORT_GRACE: &str = "--seal-after 1ms --grace 1s";
 /// Sorts after the other test strings, so it also ends up in the column bounds of manifests.
 pub(crate) const SECRET: &str = "zz-secret@example.com";
 
+const FULL_DISK: &str = "keep-free = '900TiB'";
+
 const FREE_PORTS: &str = "--http 0 --s3 0 --kafka 0";
 
 /// The address of a stopped server. Its former port may belong to another test, and the default one to the user.
@@ -76,6 +78,19 @@ impl TestServer {
             postgres_address: NO_ADDRESS.to_owned(),
             dir,
         }
+    }
+
+    /// Starts a server that counts its disk as full, until [`TestServer::set_disk_full`] says otherwise.
+    pub(crate) fn with_full_disk(options: &str) -> TestServer {
+        let mut server = TestServer::stopped();
+        server.write("full.toml", FULL_DISK);
+        server.restart(&format!("--config full.toml {options}"));
+        server
+    }
+
+    pub(crate) fn set_disk_full(&self, is_full: bool) {
+        self.write("full.toml", if is_full { FULL_DISK } else { "" });
+        self.process().signal(Signal::HUP);
     }
 
     /// Makes queries read the chunks, because they go on reading newly sealed rows from memory for a moment.

@@ -379,7 +379,7 @@ fn a_drop_that_could_reach_other_values_than_meant_is_rejected() {
 
 #[test]
 fn a_table_of_rule_1_parses_its_lines_and_keeps_its_rule_for_old_records() {
-    let first = String::from_utf8(Shape::new(&[]).encode()).unwrap().replace(r#""rule":5"#, r#""rule":1"#);
+    let first = String::from_utf8(Shape::new(&[]).encode()).unwrap().replace(r#""rule":6"#, r#""rule":1"#);
     let records = ["a=1", r#"{"labels":{"app":"x"}}"#].map(str::to_owned);
     let before = fold(Shape::decode(first.as_bytes()).unwrap(), &records, &mut || false);
     let (shape, rows) = repin(before, "_text", "fields(logfmt)");
@@ -387,5 +387,5 @@ fn a_table_of_rule_1_parses_its_lines_and_keeps_its_rule_for_old_records() {
         (types(&shape).as_str(), rebuilt(&shape, &rows)),
         ("labels:struct labels.app:text a:long", records.to_vec())
     );
-    assert!(shape.encode().starts_with(br#"{"rule":5,"rule_2_from":3"#));
+    assert!(shape.encode().starts_with(br#"{"rule":6,"rule_2_from":3"#));
 }

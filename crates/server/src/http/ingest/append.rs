@@ -37,6 +37,7 @@ pub(crate) struct AppendParams {
     /// Append one record per element of the array at this path, such as Records, data.items or `streams[].values`
     each: Option<EachParam>,
     /// Store the records in the table, and give them to no consumer
+    #[serde(rename = "table-only")]
     table_only: Option<BoolParam>,
     /// The success status code, for clients that treat 201 as an error; 204 has no body
     status: Option<SuccessStatusParam>,

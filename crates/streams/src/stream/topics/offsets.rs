@@ -371,13 +371,18 @@ impl NamedStream {
         Ok(())
     }
 
-    /// Returns whether a partition's records from `offset` to its start were all erased, and trimmed ahead of a group. A
-    /// fetch at that offset has missed nothing, and continues at the start. Blocks on the disk.
+    /// Returns whether a partition's records from `offset` to its start were all erased and trimmed ahead of a group, or
+    /// were only for the table. A fetch at that offset has missed nothing, and continues at the start. Blocks on the disk.
     ///
     /// # Errors
     /// Those of the disk.
-    pub fn is_erased_up_to_start(&self, topic: &Topic, partition: u32, offset: u64) -> Result<bool, Error> {
+    pub fn has_nothing_up_to_start(&self, topic: &Topic, partition: u32, offset: u64) -> Result<bool, Error> {
         let start = topic.offsets(partition).start;
+        if partition == 0
+            && self.begins_after_table_only(topic.log.first_id().get(), start.saturating_sub(offset))
+        {
+            return Ok(true);
+        }
         for consumer in group_consumers(&topic.log)? {
             if let Some(stored) = self.read_offsets_file(&consumer)?
                 && offset < start
