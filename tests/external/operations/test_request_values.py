@@ -57,7 +57,7 @@ def test_every_switch_is_described_as_one_and_refuses_other_values(log: ServedLo
                 switches.add(name)
                 for query in (f"{name}=maybe", f"{name}=true&{name}=false"):
                     assert name in operator.ask(f"{path}?{query}", 400, method.upper())["detail"]
-    assert switches == {"cache", "dry-run", "follow", "force", "last-hour", "only-plans", "overview", "purge-log", "replace", "seen-by-all", "table-only", "verbose", "yes"}
+    assert " ".join(sorted(switches)) == "cache dry-run follow force last-hour only-plans overview purge-log replace seen-by-all table-only verbose yes"
 
 
 @pytest.mark.parametrize(

@@ -54,7 +54,9 @@ pub(super) const SHORT: &[Part] = &[
         name: "repetitions in Rust",
         minutes: 24,
         needs: &[],
-        tests: Tests::Rust("not ((package(data-manager) | package(=loghold)) & kind(test))"),
+        tests: Tests::Rust(
+            "not ((package(data-manager) | package(=loghold)) & kind(test)) | test(/^cron::/)",
+        ),
         variables: &[],
     },
     Part {

@@ -151,6 +151,7 @@ fn reason(doubt: &Doubt, original: Option<&Original>) -> String {
                 "it may repeat rows that were appended from {other}, as an edited file or a second export would"
             )
         }
+        Doubt::SharedGrowth => format!("it has grown by rows that were appended from {other}"),
         Doubt::ReadDifferently => "it was appended before with another format or other options".to_owned(),
         Doubt::CutRecord(_) => format!(
             "its record {} was appended without a line break, and has grown since",
@@ -193,6 +194,10 @@ fn way_on(doubt: &Doubt, original: Option<&Original>, input: &Input, options: &L
             "to do without the lost ones, {as_known}; to get them back, erase the file's other rows, and load it alone \
              with --again"
         ),
+        (Doubt::SharedGrowth, _) => format!(
+            "put the new records into a file of their own, and move this one out of the load; only if all after {skipped} \
+             are new, load it alone with --as-known"
+        ),
         (Doubt::MayBeForgotten, _) => {
             "move the files that are loaded to another directory, and load the others with --again".to_owned()
         }
@@ -201,8 +206,8 @@ fn way_on(doubt: &Doubt, original: Option<&Original>, input: &Input, options: &L
         ),
         (_, None | Some(Alignment::Same)) => format!("to skip {skipped}, {as_known}; {AGAIN}"),
         (_, Some(Alignment::EndsInPlace)) => format!(
-            "{skipped} are not exactly the known ones; --as-known skips them all the same, so add it only if they differ \
-             in nothing but columns or spelling; {AGAIN}"
+            "it does not begin with exactly the known records; --as-known skips {skipped} all the same, so add it only if \
+             they differ in nothing but columns or spelling; {AGAIN}"
         ),
         (_, Some(Alignment::Unknown | Alignment::Shifted)) => format!(
             "the known records are not its first ones, so put the new ones into a file of their own, and move this one \

@@ -73,7 +73,7 @@ impl OpenFiles {
         }
     }
 
-    /// Returns the files that are gone, in the order of their paths.
+    /// Returns the files that are gone, in the order of their paths, and the oldest of a path first.
     pub(crate) fn removed(&self) -> Vec<RemovedFile> {
         let describe = |(id, (path, file)): (&FileId, &(PathBuf, Arc<File>))| {
             let is_finished =
@@ -81,7 +81,9 @@ impl OpenFiles {
             RemovedFile { path: path.clone(), file: Arc::clone(file), id: *id, is_finished }
         };
         let mut removed: Vec<_> = self.removed.iter().map(describe).collect();
-        removed.sort_by(|one, other| one.path.cmp(&other.path));
+        removed.sort_by_cached_key(|removed| {
+            (removed.path.clone(), removed.file.metadata().and_then(|metadata| metadata.modified()).ok())
+        });
         removed
     }
 

@@ -10,7 +10,7 @@ use crate::load::hashing::Fingerprint;
 use crate::load::known::{EntryId, KnownFiles};
 use crate::load::matching::Matching;
 use crate::load::rotation::{
-    is_other_partition, may_be_rotated, partition, paths_before_rotation, plain_name,
+    is_other_partition, is_rotated_name, may_be_rotated, partition, paths_before_rotation, plain_name,
 };
 use crate::load::step::{Alignment, Doubt, Original};
 use crate::load::survey::Survey;
@@ -72,12 +72,28 @@ impl Overlap<'_> {
             is_distinct
                 && (has_values || sighting.has_all || sighting.samples.len() == other.state.samples.len())
         };
+        let is_predecessor = |other: &EarlierFile| {
+            let own = &self.file.path;
+            other
+                .path
+                .as_ref()
+                .is_some_and(|path| path == own || is_rotated_name(plain_name(own), plain_name(path)))
+        };
         let sighted = self.earlier.sighted(&self.survey.sightings);
-        sighted
-            .filter(|(other, sighting)| other.entry != Some(id) && has_its_rows(other, sighting))
-            .filter(|(other, sighting)| self.shares_records(other, sighting))
-            .max_by_key(|(_, sighting)| sighting.last_position)
-            .map(|(other, sighting)| self.about(other, sighting.alignment()))
+        let (other, sighting) = sighted
+            .filter(|(other, _)| other.entry != Some(id) && !is_predecessor(other) && !self.is_log())
+            .filter(|(other, sighting)| has_its_rows(other, sighting) && self.shares_records(other, sighting))
+            .max_by_key(|(_, sighting)| sighting.last_position)?;
+        if sighting.has_all {
+            return Some(self.about(other, Alignment::Same));
+        }
+        let records = self.known.get(id).progress.records;
+        let original = Original { path: other.path.clone(), records, alignment: Alignment::Same };
+        Some(Suspicion { doubt: Doubt::SharedGrowth, original: Some(original), entry: Some(id) })
+    }
+
+    fn is_log(&self) -> bool {
+        self.survey.split.format == Some(Format::Lines)
     }
 
     pub(super) fn about_entry(&self, doubt: Doubt, id: Option<EntryId>) -> Suspicion {
@@ -125,7 +141,7 @@ impl Overlap<'_> {
         }
         let count = sighting.samples.len();
         let has_half = count > 0 && 2 * count >= other.state.samples.len();
-        if self.survey.split.format != Some(Format::Lines) {
+        if !self.is_log() {
             return sighting.has_all || count >= 2 || has_half || self.has_same_values(other, sighting);
         }
 
@@ -186,13 +202,15 @@ impl Overlap<'_> {
     /// Returns an earlier file of which this one is the beginning.
     fn longer_original(&self) -> Option<&EarlierFile> {
         let Overlap { file, survey, .. } = self;
-        // A new log may be the first lines of each run.
-        let is_log = survey.split.format == Some(Format::Lines);
+        // A new log may be the first lines of each run, which the rotated one has too.
+        let is_log = self.is_log();
+        let is_rotated = |id: EntryId| is_log && self.matching.is_claimed(id) && self.is_related(id);
         self.earlier.beginning_with(&survey.hasher).find(|other| {
             let has_same_head =
                 file.content.head != 0 && file.content.head == other.state.version.content.head;
             (has_same_head || (survey.records >= START_RECORDS_MIN && !is_log))
                 && !self.is_in_other_partition(other)
+                && !other.entry.is_some_and(is_rotated)
         })
     }
 

@@ -146,6 +146,7 @@ impl<'a> Planner<'a> {
             Doubt::CutRecord(entry.last_record)
         } else if self.options.skips_known()
             && let Some(suspicion) = self.overlap(file, &survey, surveyor).suspicion_of_growth(id)
+            && !(suspicion.doubt == Doubt::SharedGrowth && self.options.mode == Mode::AsKnown)
         {
             return Ok(self.step_in_doubt(file, &survey, suspicion));
         } else {

@@ -54,6 +54,8 @@ pub(super) enum Doubt {
     OtherPartition,
     /// It has records of another file, or their values.
     SharedRecords,
+    /// It is known, and has grown by such records.
+    SharedGrowth,
     /// Other options have split its content into other records.
     ReadDifferently,
     /// Its last known record has grown. That has this id in the stream.

@@ -46,7 +46,7 @@ pub(crate) fn find_vanished(report: SourcesReport, options: &LoadOptions) -> Vec
         |id: FileId| listing.files.iter().any(|file| file.identity.is_some_and(|(own, _)| own == id));
     let links = listing.files.iter().map(|file| &file.path).filter(|path| path.is_symlink());
     let behind_links: HashSet<PathBuf> =
-        links.filter_map(|link| Some(link.canonicalize().ok()?.parent()?.to_owned())).collect();
+        links.filter_map(|link| series_of(&link.canonicalize().ok()?)).collect();
     let known = KnownFiles::from(report);
     let mut neighbours = HashMap::new();
     let mut found = Vec::new();
@@ -57,8 +57,11 @@ pub(crate) fn find_vanished(report: SourcesReport, options: &LoadOptions) -> Vec
             continue;
         };
         let Some(dir) = Path::new(path).parent() else { continue };
-        // A link may lead to the next file of a directory by now.
-        let former_target = || behind_links.contains(dir).then(|| PathBuf::from(path));
+        // A link may lead to the next file of a series by now. Only a followed file has its directory stored.
+        let former_target = || {
+            let path = PathBuf::from(path);
+            (state.directory.is_some() && behind_links.contains(&series_of(&path)?)).then_some(path)
+        };
         let Some(name) = followed.name_of(path).or_else(former_target) else { continue };
         let content = &state.version.content;
         if let Ok(metadata) = Path::new(path).metadata()
@@ -79,7 +82,9 @@ pub(crate) fn find_vanished(report: SourcesReport, options: &LoadOptions) -> Vec
         });
         let Some((present, ..)) = present else { continue };
         found.push((name.clone(), present.clone()));
-        let later = candidates.iter().filter(|(other, ..)| is_later_rotation(path, present, other));
+        let later = candidates
+            .iter()
+            .filter(|(other, ..)| is_later_rotation(path, present, other) && !has_content(other, content));
         found.extend(later.map(|(other, ..)| (name.clone(), other.clone())));
     }
     // The newest are the likeliest to have unread lines.
@@ -87,10 +92,18 @@ pub(crate) fn find_vanished(report: SourcesReport, options: &LoadOptions) -> Vec
     found
 }
 
-/// Returns whether `other` has had the path `path` after `rotated`, and was then moved beside it.
+/// Returns a path without the digits of its name, in which alone the files of one log differ.
+fn series_of(path: &Path) -> Option<PathBuf> {
+    Some(path.with_file_name(path.file_name()?.to_str()?.replace(|letter: char| letter.is_ascii_digit(), "")))
+}
+
+/// Returns whether `other` has had the path `path` after `rotated`, and was then moved beside it. Of a file and its
+/// compressed copy, only the former counts.
 fn is_later_rotation(path: &str, rotated: &Path, other: &Path) -> bool {
     let modified = |file: &Path| file.metadata().and_then(|metadata| metadata.modified()).ok();
-    other != rotated
+    let name = other.to_string_lossy();
+    let plain = Path::new(without_compression(&name));
+    (plain == other || !plain.exists())
         && other.parent() == rotated.parent()
         && has_rotated_name(path, other)
         && modified(other) >= modified(rotated)

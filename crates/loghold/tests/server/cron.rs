@@ -2,13 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use host::sim::Random;
+use host::sim::{Random, repetitions};
 use serde_json::json;
 
 use crate::follow::Follower;
 use crate::harness::{Proxy, TestServer, wait_until};
 
-const RUNS: usize = 200;
+fn runs() -> usize {
+    repetitions(80, 200)
+}
 
 /// The last cell of each row. A row that was read in part has another one.
 const END: u64 = 123_456;
@@ -157,11 +159,11 @@ fn each_complete_row_of_a_changing_directory_is_loaded_once_or_its_file_is_refus
     let mut directory = Directory::new(&server);
     let mut required = BTreeSet::new();
     let mut refusals = Vec::new();
-    for run in 1..=RUNS {
+    for run in 1..=runs() {
         for _ in 0..=directory.random.below(5) {
             directory.change();
         }
-        if run < RUNS && directory.random.below(4) == 0 {
+        if run < runs() && directory.random.below(4) == 0 {
             directory.run_and_kill();
             continue;
         }
@@ -176,8 +178,8 @@ fn each_complete_row_of_a_changing_directory_is_loaded_once_or_its_file_is_refus
     }
 
     assert_eq!(required.difference(&directory.loaded()).collect::<Vec<_>>(), [&0; 0], "lost");
-    assert!(required.len() > RUNS, "{}", required.len());
-    assert!(refusals.len() <= RUNS / 20, "these changes leave little doubt: {refusals:#?}");
+    assert!(required.len() > runs(), "{}", required.len());
+    assert!(refusals.len() <= runs() / 20, "these changes leave little doubt: {refusals:#?}");
 }
 
 #[test]
@@ -186,11 +188,11 @@ fn each_complete_row_of_a_followed_directory_is_loaded_once_or_its_file_is_refus
     let mut directory = Directory::new(&server);
     directory.appear();
     let mut follower = Follower::start(&server, "s d");
-    for run in 1..=RUNS {
+    for run in 1..=runs() {
         for _ in 0..=directory.random.below(5) {
             directory.change();
         }
-        if run < RUNS && directory.random.below(4) == 0 {
+        if run < runs() && directory.random.below(4) == 0 {
             drop(follower);
             directory.run_and_kill();
             follower = Follower::start(&server, "s d");
@@ -206,7 +208,7 @@ fn each_complete_row_of_a_followed_directory_is_loaded_once_or_its_file_is_refus
         });
     }
 
-    assert!(directory.loaded().len() > RUNS);
+    assert!(directory.loaded().len() > runs());
     let notes = follower.notes();
-    assert!(notes.matches("error: ").count() <= RUNS / 20, "these changes leave little doubt: {notes}");
+    assert!(notes.matches("error: ").count() <= runs() / 20, "these changes leave little doubt: {notes}");
 }

@@ -273,33 +273,38 @@ fn a_restarted_follower_says_once_that_its_file_is_gone() {
 fn a_restarted_follower_reads_the_former_target_of_its_link_and_the_rotations_that_it_has_missed() {
     let server = TestServer::start("");
     let link_to = |file: &str| std::os::unix::fs::symlink(server.path(file), server.path("current")).unwrap();
-    server.write("logs/monday", "a\n");
-    link_to("logs/monday");
+    server.write("logs/0.log", "a\n");
+    link_to("logs/0.log");
     server.write("d/app.log", "b\n");
+    server.write("logs/7.log", "-\n");
+    server.run("append s logs/7.log");
     let follower = Follower::start(&server, "s current d/app.log");
-    wait_for_lines(&server, "a b");
+    wait_for_lines(&server, "- a b");
     drop(follower);
+    server.grow("logs/7.log", "never followed\n");
 
-    server.grow("logs/monday", "c\n");
-    server.write("logs/tuesday", "d\n");
+    server.grow("logs/0.log", "c\n");
+    server.write("logs/1.log", "d\n");
     server.remove("current");
-    link_to("logs/tuesday");
+    link_to("logs/1.log");
     server.grow("d/app.log", "e\n");
     server.write("d/old/app.log.1", "f\n");
+    server.write("d/old/app.log.1.gz", gzip("f\n"));
     server.rename("d/app.log", "d/old/app.log.2");
+    server.write("d/old/app.log.2.bak", "b\ne\n");
     server.write("d/app.log", "g\n");
     let _follower = Follower::start(&server, "s current d/app.log");
-    wait_for_lines(&server, "a b c d e f g");
+    wait_for_lines(&server, "- a b c d e f g");
 }
 
 #[test]
 fn a_rotated_log_and_its_successor_may_have_the_same_long_banner() {
     let server = TestServer::start("");
     let banner = numbered("setting N is X", 0..60);
-    server.write("app.log", banner.clone() + "a\n");
+    server.write("app.log", banner.clone() + "a\nc\n");
     let _follower = Follower::start(&server, "s app.log");
-    wait_for(&server, "SELECT count(*) AS n FROM s", &json!([{"n": 61}]));
+    wait_for(&server, "SELECT count(*) AS n FROM s", &json!([{"n": 62}]));
     server.rename("app.log", "app.log.1");
     server.write("app.log", banner + "b\n");
-    wait_for(&server, "SELECT count(*) AS n FROM s", &json!([{"n": 122}]));
+    wait_for(&server, "SELECT count(*) AS n FROM s", &json!([{"n": 123}]));
 }

@@ -94,6 +94,8 @@ fn known_rows_that_have_moved_are_never_skipped_by_their_number() {
     server.write("monday.csv", orders(0..200));
     assert_contains(server.fail(4, "append s monday.csv"), "tuesday.csv");
     assert_eq!(server.column("s", "n"), numbers(0..150));
+    server.run("append s monday.csv --as-known");
+    assert_eq!(server.records("s").len(), 250, "the user has declared all further rows new");
 }
 
 #[test]
@@ -182,7 +184,7 @@ fn a_misfit_is_refused_also_among_values_that_look_like_it() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "long sweep"]
 fn more_files_than_a_stream_remembers_load_once() {
     let server = TestServer::start("");
     let count = rtrans::Sources::REMEMBERED + 100;
