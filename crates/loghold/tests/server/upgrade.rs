@@ -399,3 +399,13 @@ fn stored_promotions_names_and_table_only_records_are_read() {
     );
     assert_eq!(server.record_ids("s"), json!([1, 2]));
 }
+
+/// In `streams-6`, the log has dropped three table-only records, and has the ordinary one that followed them.
+#[test]
+fn a_consumer_continues_after_the_stored_run_of_table_only_records() {
+    let mut server = TestServer::from_fixture("streams-6");
+    server.restart("--keep all");
+    assert_eq!(server.kafka().list_offsets(&[(0, -2)]), [3]);
+    assert_eq!(server.kafka().numbers(0, 0), [(3, 4)]);
+    assert_eq!(server.column("t", "n"), json!([1, 2, 3, 4]));
+}

@@ -37,7 +37,7 @@ use crate::metadata::name::{ensure_stream_name, folder_with_id, random_id, table
 use crate::metadata::recovered::RecoveredRun;
 use crate::metadata::start_offsets::StartOffsets;
 
-const FORMAT: Format = Format::new("stream metadata", 5);
+const FORMAT: Format = Format::new("stream metadata", 6);
 
 /// How many ids of earlier streams with the same name are kept. Beyond this limit, creation timestamps decide the
 /// order.
@@ -373,7 +373,7 @@ mod tests {
                 "{folder}"
             );
         }
-        assert_matches!(StreamMetadata::decode(br#"{"version":6}"#), Err(DecodeError::Newer(_)));
+        assert_matches!(StreamMetadata::decode(br#"{"version":7}"#), Err(DecodeError::Newer(_)));
     }
 
     #[test]
