@@ -27,8 +27,8 @@ from log_program import LogProgram, framed
 HERE = pathlib.Path(__file__).parents[1]
 LIST = HERE.parents[1] / "xtask/engines.txt"
 NEWEST, OLDER = ([line.split()[0] for line in part.splitlines() if line and not line.startswith("#")] for part in LIST.read_text().split("[older]"))
-# Each of Spark and ClickHouse takes longer than all other engines together.
-IN_PROVE = [*OLDER, *(release for release in NEWEST if release.startswith(("pyspark", "chdb")))]
+# Spark takes longer than all other engines together.
+IN_PROVE = [*OLDER, *(release for release in NEWEST if release.startswith("pyspark"))]
 RELEASES = [
 
     pytest.param(release, id=release.replace("==", "-"), marks=[pytest.mark.prove(part="older engines")] * (release in IN_PROVE)) for release in NEWEST + OLDER
