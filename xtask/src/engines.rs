@@ -92,8 +92,12 @@ impl Engines {
             installer.fetch_source(release(line), &archive)?;
             unpack_spark(&archive, &made)?;
         } else {
-            let mut command = installer.install_for(python);
-            tools::run(command.args(["--no-deps", "--target"]).arg(&made).args(line.split_whitespace()))?;
+            // One package at a time, and the release last: chdb replaces a file of chdb-core, and uv installs the
+            // packages of one command in any order.
+            for package in line.split_whitespace().rev() {
+                let mut command = installer.install_for(python);
+                tools::run(command.args(["--no-deps", "--target"]).arg(&made).arg(package))?;
+            }
         }
         files::rename(&made, &self.folder.join(release(line)))
     }
