@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from playwright.sync_api import Browser, Page, expect, sync_playwright
+from playwright.sync_api import Browser, Page, Playwright, expect, sync_playwright
 
 from serving import Serving
 
@@ -13,10 +13,15 @@ from serving import Serving
 ALONE = ["--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync"]
 
 
+def launch(playwright: Playwright) -> Browser:
+    """The headless shell renders pages as Chromium does, with half of its CPU time."""
+    return playwright.chromium.launch(executable_path=shutil.which("chromium-headless-shell"), args=ALONE)
+
+
 @pytest.fixture(scope="module")
 def browser() -> Iterator[Browser]:
     with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=ALONE)
+        browser = launch(playwright)
         yield browser
         browser.close()
 

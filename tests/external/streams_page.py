@@ -1,13 +1,12 @@
 """Chromium on the web page of streams."""
 
-import shutil
 import typing
 from collections.abc import Iterator
 
 import pytest
-from playwright.sync_api import Browser, Locator, Page, Playwright, expect, sync_playwright
+from playwright.sync_api import Browser, Locator, Page, expect, sync_playwright
 
-from chunks_page import ALONE
+from chunks_page import launch
 from hold import until
 from stream_daemon import Daemon
 
@@ -19,14 +18,10 @@ MARKUP = "<img src=x onerror=document.title='taken'>`x`"
 WAIT_SECONDS_MAX = 120
 
 
-def launch(playwright: Playwright) -> Browser:
-    expect.set_options(timeout=WAIT_SECONDS_MAX * 1000)
-    return playwright.chromium.launch(executable_path=shutil.which("chromium"), args=ALONE)
-
-
 @pytest.fixture(name="browser")
 def isolated_browser(idle: Daemon) -> Iterator[Browser]:
     """Gives a browser in the daemon's network."""
+    expect.set_options(timeout=WAIT_SECONDS_MAX * 1000)
     with sync_playwright() as playwright:
         started = launch(playwright)
         yield started

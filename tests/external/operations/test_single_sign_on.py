@@ -4,10 +4,10 @@ import subprocess
 
 from playwright.sync_api import expect, sync_playwright
 
+from chunks_page import launch
 from hold import until
 from manual import examples
 from stream_daemon import Daemon, idle_daemon  # noqa: F401 - a fixture
-from streams_page import launch
 
 TOKEN = "t" * 32
 SITE = "http://127.0.0.1:8080"

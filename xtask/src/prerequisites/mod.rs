@@ -371,7 +371,7 @@ mod tests {
                 "psql",
                 "libxml2",
                 "Debian's Python and Java",
-                "chromium",
+                "Chromium's headless shell",
                 "curl",
                 "qemu"
             ]

@@ -251,10 +251,10 @@ pub(super) const TABLE: &[Prerequisite] = &[
         install: Install::Engines(Age::Older),
     },
     Prerequisite {
-        what: "chromium",
+        what: "Chromium's headless shell",
         gate: Gate::External,
-        probe: Probe::Succeeds(&["chromium", "--version"]),
-        install: Install::Debian(&["chromium"]),
+        probe: Probe::Succeeds(&["chromium-headless-shell", "--version"]),
+        install: Install::Debian(&["chromium-headless-shell"]),
     },
     Prerequisite {
         what: "Node.js 26 or later, with npm",
