@@ -22,9 +22,9 @@ const PYTEST: [&str; 8] = [
     "--durations-min=0",
 ];
 
-/// pytest's arguments for the CPU-bound tests: three files at a time, because even these often wait for servers and
+/// pytest's arguments for the CPU-bound tests: four files at a time, because even these often wait for servers and
 /// disks. `conftest.py` sets their order.
-pub(crate) const WORKING: [&str; 5] = ["-n", "3", "--dist", "loadfile", "--no-loadscope-reorder"];
+pub(crate) const WORKING: [&str; 5] = ["-n", "4", "--dist", "loadfile", "--no-loadscope-reorder"];
 
 /// pytest's arguments for the tests that mostly wait. They share no expensive fixtures, so they are distributed one
 /// by one.

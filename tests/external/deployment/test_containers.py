@@ -128,10 +128,10 @@ def start_pod(binary: pathlib.Path, moved_by: int, secrets: dict[str, str], addr
     return Container(binary, moved_by, secrets | variables, command, f"[{addresses[-1]}]" if ":" in addresses[-1] else addresses[-1])
 
 
-MORE_ADDRESSES = [pytest.param(addresses, marks=pytest.mark.prove(part="large cases")) for addresses in (["::1"], ["127.0.0.1", "::1"])]
+MORE_ADDRESSES = [pytest.param(addresses, marks=pytest.mark.prove(part="large cases")) for addresses in (["::1"], ["127.0.0.1"], ["127.0.0.1", "::1"])]
 
 
-@pytest.mark.parametrize("addresses", [["127.0.0.1"], ["::1", "127.0.0.1"], *MORE_ADDRESSES], ids=",".join)
+@pytest.mark.parametrize("addresses", [["::1", "127.0.0.1"], *MORE_ADDRESSES], ids=",".join)
 def test_the_deployment_takes_records_through_a_rolling_update(
     binary: pathlib.Path, place: pathlib.Path, ending: contextlib.ExitStack, addresses: list[str]
 ) -> None:

@@ -7,6 +7,7 @@ import re
 import shutil
 import subprocess
 import sys
+from collections.abc import Iterator
 
 import pyarrow
 import pyarrow.parquet
@@ -26,24 +27,31 @@ def built(kind, binary, place):
     return pathlib.Path(subprocess.run(words, env=variables, check=True, capture_output=True, text=True).stdout.strip())
 
 
-@pytest.mark.skipif(shutil.which("dpkg-deb") is None, reason="dpkg-deb is of Debian")
-def test_the_debian_package_runs_a_hold_from_a_clean_root(binary, place):
-    clean = place / "root"
-    subprocess.run(["dpkg-deb", "--extract", built("deb", binary, place), clean], check=True)
-    installed = clean / "usr/bin/loghold"
-    settings = (clean / "etc/loghold/loghold.toml").read_text().replace("/var/lib/loghold", str(place / "data")).replace("9700", "0")
+@pytest.fixture(scope="module")
+def debian_root(binary: pathlib.Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[pathlib.Path]:
+    """Gives the files of the Debian package, with its scripts in `DEBIAN`."""
+    if shutil.which("dpkg-deb") is None:
+        pytest.skip("dpkg-deb is of Debian")
+    place = tmp_path_factory.mktemp("deb")
+    subprocess.run(["dpkg-deb", "--raw-extract", built("deb", binary, place), place / "root"], check=True)
+    yield place / "root"
+    shutil.rmtree(place)
+
+
+def test_the_debian_package_runs_a_hold_from_a_clean_root(debian_root: pathlib.Path, place: pathlib.Path) -> None:
+    installed = debian_root / "usr/bin/loghold"
+    settings = (debian_root / "etc/loghold/loghold.toml").read_text().replace("/var/lib/loghold", str(place / "data")).replace("9700", "0")
     (place / "loghold.toml").write_text(settings)
     serving = Serving(Hold(installed, place / "data"), None, "--config", str(place / "loghold.toml"))
     assert serving.told["http"] and (place / "data-streams/streams").is_dir()
     assert serving.stop().code == 0
     for page in ("loghold.1.gz", "loghold-serve.1.gz"):
-        assert (clean / "usr/share/man/man1" / page).stat().st_size > 500
-    assert "loghold" in (clean / "usr/share/bash-completion/completions/loghold").read_text()
+        assert (debian_root / "usr/share/man/man1" / page).stat().st_size > 500
+    assert "loghold" in (debian_root / "usr/share/bash-completion/completions/loghold").read_text()
 
 
-@pytest.mark.skipif(shutil.which("dpkg-deb") is None, reason="dpkg-deb is of Debian")
-def test_only_root_and_the_service_may_read_the_installed_configuration(binary: pathlib.Path, place: pathlib.Path) -> None:
-    subprocess.run(["dpkg-deb", "--raw-extract", built("deb", binary, place), place / "root"], check=True)
+def test_only_root_and_the_service_may_read_the_installed_configuration(debian_root: pathlib.Path, place: pathlib.Path) -> None:
+    (place / "root").symlink_to(debian_root)
     [group] = re.findall(r"^SupplementaryGroups=(.+)$", (place / "root/usr/lib/systemd/system/loghold.service").read_text(), re.MULTILINE)
     # The script runs twice, as in an upgrade, on a copy of /etc and without systemd.
     script = """
@@ -103,6 +111,7 @@ print(json.dumps([found, held, len(hold._json("GET", "leases", {})["leases"]), s
     assert serving.stop().code == 0
 
 
+@pytest.mark.prove(part="packages")
 def test_the_pure_wheel_installs_for_a_mac(binary: pathlib.Path, place: pathlib.Path) -> None:
     pip = [sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--no-index", "--platform", "macosx_14_0_arm64", "--target", place / "mac"]
     subprocess.run([*pip, built("client", binary, place)], check=True)

@@ -134,7 +134,7 @@ def answer(url: str, **headers: str) -> Any:
         return json.load(response)
 
 
-@pytest.mark.parametrize("engine", ENGINES)
+@pytest.mark.parametrize("engine", repetitions(ENGINES[:2], ENGINES))
 def test_each_record_is_in_a_table_once_while_it_is_appended_sealed_and_compacted(
     engine: str, weather: Weather, serve: Callable[..., str], dice: Random
 ) -> None:

@@ -21,7 +21,7 @@ from typing import Any
 import pytest
 
 from engine_reader import COMPARISONS, spelled
-from hold import Hold, environment
+from hold import Hold, environment, repetitions
 from log_program import LogProgram, framed
 
 HERE = pathlib.Path(__file__).parents[1]
@@ -30,7 +30,6 @@ NEWEST, OLDER = ([line.split()[0] for line in part.splitlines() if line and not 
 # Spark takes longer than all other engines together.
 IN_PROVE = [*OLDER, *(release for release in NEWEST if release.startswith("pyspark"))]
 RELEASES = [
-
     pytest.param(release, id=release.replace("==", "-"), marks=[pytest.mark.prove(part="older engines")] * (release in IN_PROVE)) for release in NEWEST + OLDER
 ]
 # `cargo xtask` installs them here, next to the packages of this process.
@@ -48,6 +47,8 @@ ROWS, LAST_GROUP = 150_000, 2 << 16
 # The first rows have the extreme values of each type. After them each column has a null now and then, in
 # different rows.
 EDGES, NULL_STRIDE = 4, 41
+# In the suite, most later rows have only a number: an unoptimized build takes a minute to seal so many full ones.
+FULL_STRIDE = repetitions(18, 1)
 COMPARED = [*range(EDGES + NULL_STRIDE), LAST_GROUP - 1, LAST_GROUP, ROWS - 1]
 RECORD_TYPE = 2**32 - 1
 
@@ -119,7 +120,11 @@ COUNTED = [column for column in NUMBERS if not column.startswith("as_list")]
 SUMMED = [column for column in NUMBERS if re.match("as_([iuf]64|decimal)", column)]
 # Conditions for queries. The value to compare with is taken from `ASKED_ROW`.
 CONDITIONS = [("as_i64", ">="), ("as_f64", ">="), ("as_utf8", "="), ("as_timestamp_s", ">=")]
-ASKED_ROW = 100_042
+ASKED_ROW = 100_062
+
+
+def has_key(kind: Type, row: int) -> bool:
+    return row % FULL_STRIDE == 0 or kind.name == "i64" or row < EDGES + NULL_STRIDE or row in (LAST_GROUP - 1, LAST_GROUP, ROWS - 1)
 
 
 def value(number: int, row: int) -> Any:
@@ -127,7 +132,7 @@ def value(number: int, row: int) -> Any:
     kind = TYPES[number]
     if row < EDGES:
         return kind.edges[row % len(kind.edges)]
-    return None if row % NULL_STRIDE == number else kind.value(row)
+    return kind.value(row) if has_key(kind, row) and row % NULL_STRIDE != number else None
 
 
 def values(column: str, first: int = 0) -> Iterator[Any]:
@@ -156,7 +161,7 @@ def asked_value(column: str) -> Any:
 
 
 def record(row: int) -> bytes:
-    cells = ((kind, value(number, row)) for number, kind in enumerate(TYPES))
+    cells = ((kind, value(number, row)) for number, kind in enumerate(TYPES) if has_key(kind, row))
     return ("{" + ",".join(f'"{kind.column}":{"null" if of is None else kind.written(of)}' for kind, of in cells) + "}").encode()
 
 

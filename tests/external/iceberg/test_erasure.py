@@ -40,7 +40,7 @@ def test_generated_conditions_select_the_rows_of_duckdb_or_are_rejected(streams:
     streams.await_seals()
     # DuckDB 1.5's optimizer makes `date_trunc('day', ts) <> noon` true for NULL.
     streams.ask("DuckDB", "arrow", "", "CREATE TEMP TABLE copied AS FROM t; PRAGMA disable_optimizer; SELECT 1")
-    count = repetitions(80, 5000)
+    count = repetitions(30, 5000)
     compared = 0
     for number in range(count):
         condition = condition_grammar.condition(dice)

@@ -1,6 +1,7 @@
 """What is sent to a stream comes back from its table, value by value, in the daemon's own engine and in five others.
 All tests run in a network with loopback only."""
 
+import itertools
 import json
 import os
 import pathlib
@@ -12,7 +13,7 @@ import pytest
 
 import made_events
 import stream_rows
-from hold import until
+from hold import repetitions, until
 from stream_cases import CASES, Case
 from stream_daemon import Daemon, idle_daemon  # noqa: F401 - a fixture
 from stream_engines import AT_ONCE, HERE, NEVER, Refused, Streams, connected_streams  # noqa: F401 - a fixture
@@ -99,6 +100,8 @@ def test_every_value_comes_back_unsealed_after_a_kill_sealed_merged_and_pinned(s
 
 def test_a_filter_on_a_widened_column_finds_the_rows_of_every_file(streams: Streams) -> None:
     values: list[float] = []
+    # A stage has 22 filters, so each column of each engine gets another comparison in each of the three stages.
+    comparisons = itertools.cycle([("<", -2.5), ("=", 11), (">", 10.5)])
 
     def send(*numbers: float) -> None:
         values.extend(numbers)
@@ -108,7 +111,7 @@ def test_a_filter_on_a_widened_column_finds_the_rows_of_every_file(streams: Stre
         for engine in ENGINES:
             # PyIceberg has no filters on lists.
             for column in ["v", "box.v"] + ["list[1]", "boxes[1].v"] * (engine != "PyIceberg"):
-                for sign, bound in [("<", -2.5), ("=", 11), (">", 10.5)]:
+                for sign, bound in itertools.islice(comparisons, repetitions(1, 3)):
                     found = streams.rows(engine, "t1", (column, sign, bound))["_record"].to_pylist()
                     assert found == [n for n, v in enumerate(values, 1) if COMPARISONS[sign](v, bound)], (stage, engine, column, sign, bound)
 

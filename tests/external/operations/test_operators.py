@@ -17,7 +17,7 @@ import openapi_spec_validator
 import pytest
 from prometheus_client.parser import text_string_to_metric_families as text_of_old_programs
 
-from hold import Hold, descriptor, until, write_descriptors
+from hold import Hold, descriptor, repetitions, until, write_descriptors
 from log_program import LogProgram
 from serving import PLAN, Operator, Serving, is_json
 
@@ -120,7 +120,7 @@ def test_it_is_as_it_describes_itself_whatever_is_asked(served, place, dice):
     for path, methods in description["paths"].items():
         for method, operation in methods.items():
             kinds = {status: answer.get("content", {}) for status, answer in operation["responses"].items()}
-            for _ in range(1 if "event-stream" in str(kinds) else 40):
+            for _ in range(1 if "event-stream" in str(kinds) else repetitions(10, 40)):
                 # A response with `follow` has no end.
                 known = [one for one in operation["parameters"] if one["name"] != "follow"]
                 given = [(one, dice.choice(odd)) for one in known if one["required"] or dice.random() < 0.5]

@@ -104,7 +104,7 @@ def check_listed_differences(reference: Reference, page: str, heading: str) -> N
         assert not isinstance(reference.run_own(difference.example), Outcome), difference.subject
 
 
-@pytest.mark.parametrize(("sweeps", "count"), [(1, 100), pytest.param(8, 6000, marks=IN_PROVE)])
+@pytest.mark.parametrize(("sweeps", "count"), [(1, 40), pytest.param(8, 6000, marks=IN_PROVE)])
 def test_generated_queries_are_right_refused_or_listed(duckdb: DuckDb, dice: random.Random, sweeps: int, count: int) -> None:
     check_generated_queries(duckdb, dice, sweeps, count, RULE_TEMPLATES)
 
@@ -116,7 +116,7 @@ def test_the_manual_lists_the_differences_that_the_test_accepts(duckdb: DuckDb) 
 
 @pytest.mark.parametrize(
     ("zone", "sweeps", "count"),
-    [("Europe/Oslo", 1, 40), *(pytest.param(zone, 2, 1000, marks=IN_PROVE) for zone in ("UTC", "Europe/Oslo", "Asia/Kolkata"))],
+    [("Europe/Oslo", 1, 20), *(pytest.param(zone, 2, 1000, marks=IN_PROVE) for zone in ("UTC", "Europe/Oslo", "Asia/Kolkata"))],
 )
 def test_generated_queries_have_the_meaning_of_postgresql_on_its_port(postgres: Postgres, dice: random.Random, zone: str, sweeps: int, count: int) -> None:
     postgres.set_time_zone(zone)

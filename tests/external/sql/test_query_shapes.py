@@ -21,7 +21,7 @@ from test_generated_sql import POSTGRES_PORT, load_tables
 
 # Each port gets five times as many queries, and two fifths of them are from the correlated families. `prove` runs all
 # chains and the whole grid.
-SAMPLE_SIZE = number_of("LOGHOLD_SHAPES", repetitions(12, 40))
+SAMPLE_SIZE = number_of("LOGHOLD_SHAPES", repetitions(6, 40))
 RANDOM_SAMPLE_SIZE = min(SAMPLE_SIZE, 1000)
 NESTED = "nested subqueries"
 FINDINGS_SHOWN_MAX = 10

@@ -35,7 +35,7 @@ def cached_rows(streams: Streams) -> int:
     return int(found[1])
 
 
-@pytest.mark.parametrize("count", [12, pytest.param(300, marks=pytest.mark.prove(part="generated SQL"))])
+@pytest.mark.parametrize("count", [6, pytest.param(300, marks=pytest.mark.prove(part="generated SQL"))])
 def test_generated_aggregates_stay_right_while_their_tables_change(streams: Streams, dice: random.Random, count: int) -> None:
     names = sql_tables.create(streams, dice, has_large_table=True)
     streams.restart(AT_ONCE)

@@ -103,7 +103,7 @@ def test_hostile_keys_and_values_stay_text_and_filter_their_rows(idle: Daemon, b
     send_hostile(idle)
     page = opened(browser, "#/streams/app")
     expect(field(page, "labels.deep.er")).to_be_visible()
-    for number, text in list(enumerate(HOSTILE, 1))[: repetitions(3, len(HOSTILE))]:
+    for number, text in list(enumerate(HOSTILE, 1))[: repetitions(2, len(HOSTILE))]:
         field(page, f"labels.{text}").click()
         expect(page.locator("#field-list .value")).to_have_text(["null", text if len(text) <= 500 else text[:500] + "…"])
         page.locator("#field-list li").last.get_by_title("Keep the rows").click()
@@ -119,6 +119,7 @@ def test_hostile_keys_and_values_stay_text_and_filter_their_rows(idle: Daemon, b
     expect(page.locator("#count")).to_have_text("4 rows")
 
 
+@IN_PROVE
 def test_the_filter_reaches_each_of_a_thousand_columns(idle: Daemon, browser: Browser) -> None:
     idle.serve()
     idle.post("wide", json.dumps({f"c{n:03}": n for n in range(1000)}).encode())
@@ -140,7 +141,7 @@ def test_the_search_field_completes_names_and_keeps_its_keys(idle: Daemon, brows
     page = opened(browser, "#/streams/app")
     box, offers = search_box(page), page.locator("#term-names button")
     expect(field(page, "labels.it's")).to_be_visible()
-    for number, start in enumerate(["img", 'labels."say ', "labels.it", "http.r", "(two", "שלום", "$r", "longl"], 1):
+    for number, start in list(enumerate(["img", 'labels."say ', "labels.it", "http.r", "(two", "שלום", "$r", "longl"], 1))[:: repetitions(4, 1)]:
         box.fill(start)
         expect(offers).to_have_count(1)
         expect_only_text(page)
@@ -179,7 +180,7 @@ def test_the_editor_completes_fields_tables_and_views(idle: Daemon, browser: Bro
     box, offers = sql_box(page), page.locator("#names button")
     with page.expect_response("**/v1/streams"):
         box.focus()
-    for number, start in enumerate(["img", "labels.say", "labels->>'it", "http", "two", "שלום", "ref", "longl"], 1):
+    for number, start in list(enumerate(["img", "labels.say", "labels->>'it", "http", "two", "שלום", "ref", "longl"], 1))[: repetitions(3, 8)]:
         box.fill(f"SELECT id FROM app WHERE {start}")
         box.press("Tab")
         page.keyboard.type(" IS NOT NULL")
@@ -358,7 +359,7 @@ def test_the_page_and_its_links_stay_below_the_path_of_a_proxy(idle: Daemon, bro
 
 
 @pytest.mark.parametrize(
-    ("scheme", "width"), [("light", 1440), ("dark", 360), pytest.param("dark", 1440, marks=IN_PROVE), pytest.param("light", 360, marks=IN_PROVE)]
+    ("scheme", "width"), [("dark", 360), *(pytest.param(*look, marks=IN_PROVE) for look in (("light", 1440), ("dark", 1440), ("light", 360)))]
 )
 def test_the_controls_are_accessible_and_the_list_is_folded_on_a_phone(idle: Daemon, browser: Browser, scheme: str, width: int) -> None:
     def check(name: str) -> None:

@@ -62,7 +62,7 @@ def test_a_search_finds_the_same_lines_before_and_after_each_format(idle: Daemon
         lines = [make(clock, dice.randrange(1, 9999), " ".join(dice.choices(WORDS, k=3))) for clock in clocks]
         lines += ["\tat shop.Pool.take(Pool.java:12)"] * dice.randrange(2)
         # These are no text of any line, but are in the columns of some formats.
-        texts = ["local", "notice", ".0", *excerpts(dice, lines, 9)]
+        texts = ["local", "notice", ".0", *excerpts(dice, lines, repetitions(3, 9))]
         nested = [json.dumps({"log": line}).encode() for line in lines]
         # The line has a byte of Latin-1.
         plain = [line.encode().replace("é".encode(), b"\xe9") for line in lines]

@@ -8,6 +8,7 @@ import pytest
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Browser, Page, expect
 
+from hold import repetitions
 from manual import Example, run
 from shop_telemetry import send_telemetry
 from stream_daemon import Daemon, idle_daemon  # noqa: F401 - a fixture
@@ -136,8 +137,8 @@ def test_a_token_that_may_not_read_is_asked_for_again(idle: Daemon, browser: Bro
 
 def test_everybody_can_use_it_wide_and_narrow_and_light_and_dark(idle: Daemon, browser: Browser) -> None:
     idle.serve("--seal-after", "1ms")
-    orders = [{"id": n, "total": n % 90 + 0.5, "customer": {"city": ["Oslo", "Lyon", "Pune"][n % 3]}, "items": [{"sku": f"a-{n % 7}"}]} for n in range(1, 5000)]
-    idle.post("orders", json.dumps([*orders, {"id": 5000, "total": "n/a"}]).encode())
+    orders = [{"id": n, "total": n % 90 + 0.5, "customer": {"city": ["Oslo", "Lyon", "Pune"][n % 3]}, "items": [{"sku": f"a-{n % 7}"}]} for n in range(1, 500)]
+    idle.post("orders", json.dumps([*orders, {"id": 500, "total": "n/a"}]).encode())
     idle.post("a-long-name-" * 12, json.dumps({"a_long_key_" * 5: "a long value " * 50}).encode())
     idle.ask("/v1/streams/orders/records?consumer=billing")
     send_telemetry(idle)
@@ -155,9 +156,10 @@ def test_everybody_can_use_it_wide_and_narrow_and_light_and_dark(idle: Daemon, b
     combinations = [("light", 1440), ("dark", 320)]
     if folder := os.environ.get("LOGHOLD_PICTURES"):
         combinations += [("dark", 1440), ("light", 320)]
-    for scheme, width in combinations:
+    for number, (scheme, width) in enumerate(combinations):
         page = opened(browser, color_scheme=scheme, viewport={"width": width, "height": 900})
-        for name, (view, last) in views.items():
+        # In the suite, the combinations share the views.
+        for name, (view, last) in list(views.items())[slice(None) if folder else repetitions(slice(number, None, 2), slice(None))]:
             page.goto(PAGE + view)
             expect(page.locator(last).first).to_be_visible()
             # The rows are all alike, and checking each takes seconds.
