@@ -390,6 +390,16 @@ impl Columns {
         }
     }
 
+    /// Lets the server convert its unsealed records while the files are parsed. The first lookup would wait for that.
+    pub(super) fn prefetch(&self) {
+        let request = ColumnsRequest { columns: Vec::new(), mode: ColumnsMode::Schema, earlier: Vec::new() };
+        let body = serde_json::to_vec(&request).expect("strings can be serialized");
+        let builder = self.client.stream_request(Method::POST, &[&self.stream, "columns"], &[]);
+        let builder = builder.header(CONTENT_TYPE, "application/json").body(body).timeout(RESPONSE_TIMEOUT);
+        // That lookup also reports any failure.
+        self.runtime.spawn(async move { builder.send().await });
+    }
+
     fn request(&self, request: &ColumnsRequest) -> CommandResult<ColumnsResponse> {
         // A rewrite takes as long as the table is large.
         let timeout = (request.mode != ColumnsMode::Widen).then_some(RESPONSE_TIMEOUT);

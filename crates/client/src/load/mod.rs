@@ -54,7 +54,6 @@ mod vanished;
 use cli::args::OutputFormat;
 use cli::process::exit::{CommandError, CommandResult, Exit};
 use host::locked;
-use sealer::Kind;
 use tokio::runtime::Handle;
 
 use crate::client::ApiClient;
@@ -119,10 +118,9 @@ pub(crate) fn prepare(
         drop(columns);
 
         cache.has_seen_files = true;
-        // Lists may be wrapped batches, on which the server has advice.
-        let has_lists = |trial: &Trial| trial.after.columns().iter().any(|column| column.kind == Kind::List);
+        let has_advice = |trial: &Trial| api::batch_hint::hint(&trial.after.columns()).is_some();
         load.is_checked = options.is_strict()
-            && !trial.as_ref().is_some_and(has_lists)
+            && !trial.as_ref().is_some_and(has_advice)
             && load.planned.iter().all(|(input, _)| input.file.is_some());
         print_findings(&load.planned, options, &load.notes);
         load.print_losses();

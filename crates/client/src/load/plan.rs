@@ -80,6 +80,12 @@ pub(super) fn plan(
         return Err(CommandError::usage("--like needs a Parquet file"));
     }
     let mut columns = Columns::new(client, runtime, options, &inputs);
+    if options.is_strict()
+        && known.oldest_first().len() > 0
+        && (0..files.len()).any(|index| matching.of(index) == Match::New)
+    {
+        columns.prefetch();
+    }
     let mut parquet = runtime.block_on(ParquetLoad::new(client, options.like.as_deref()))?;
     let is_named_data =
         |input: &Input| matches!(input.format, Format::Json | Format::Csv) || is_named_parquet(&input.path);

@@ -2,7 +2,6 @@
 //! Handlers shared with the single log are in [`crate::http::streams::log`].
 
 mod affected;
-pub(crate) mod batch_hint;
 pub(crate) mod columns;
 pub(crate) mod drop_column;
 pub(crate) mod erasure;
@@ -170,7 +169,7 @@ fn describe(
         notes.extend(schema_notes(schema, stream.name()));
         notes.extend(stream.notes_on_formats(schema));
     }
-    notes.extend(batch_hint::hint(&columns));
+    notes.extend(api::batch_hint::hint(&columns));
 
     let (guesses, pins): (Vec<_>, Vec<_>) =
         schema.iter().flat_map(|schema| schema.pins()).partition(|pin| pin.is_guess());

@@ -1,9 +1,10 @@
 //! Detects from a table's schema that whole batches were appended as single records, and suggests how to send them
 //! instead. No I/O.
 
-use api::reports::protocol::EACH_ADVICE;
 use quantity::shell_word;
 use sealer::{Kind, ShapedColumn};
+
+use crate::reports::protocol::EACH_ADVICE;
 
 /// Lower-case keys under which well-known senders nest their events. `items` is absent, because single records such as
 /// orders have it too.
@@ -24,7 +25,7 @@ const BATCH_KEYS: [&str; 13] = [
 ];
 
 /// Returns a hint for the user if the columns look like OTLP requests, Elasticsearch bulk actions, or wrapped batches.
-pub(crate) fn hint(columns: &[ShapedColumn]) -> Option<String> {
+pub fn hint(columns: &[ShapedColumn]) -> Option<String> {
     let has = |path: &str| columns.iter().any(|column| column.path == path);
     if ["resourceLogs", "resourceSpans", "resourceMetrics"].into_iter().any(has) {
         return Some(
