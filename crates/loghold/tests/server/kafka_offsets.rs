@@ -1,5 +1,6 @@
 //! The offsets of Kafka groups and producers: commits, lag, retention, searches and migration.
 
+use kafka_wire::{BatchWriter, Record};
 use serde_json::{Value, json};
 
 use crate::harness::kafka::{EARLIEST, LATEST, batch, first_of_producer};
@@ -38,7 +39,7 @@ fn a_partition_without_a_commit_is_kept_from_where_a_member_fetches() {
     let mut server = start_with_topic(SEAL_AT_ONCE, 2);
     let mut kafka = server.kafka();
     kafka.send(1, [1]);
-    kafka.send(0, [2]);
+    kafka.send_without_keys(0, &[2]);
     kafka.commit("g", &[(0, 1)], "");
     assert_eq!(consumer_field(&server, "lag"), 1, "nobody has fetched partition 1");
 
@@ -64,11 +65,40 @@ fn a_partition_without_a_commit_is_kept_from_where_a_member_fetches() {
 fn a_consumer_before_an_erased_last_record_reaches_the_end() {
     let server = start_with_topic(SEAL_AT_ONCE, 1);
     let mut kafka = server.kafka();
-    kafka.send(0, [1, 2]);
+    kafka.send_without_keys(0, &[1, 2]);
     kafka.commit("g", &[(0, 1)], "");
     server.erase("t", 2);
     wait_until("the log drops the erased record", || kafka.list_offsets(&[(0, EARLIEST)]) == [2]);
     assert_eq!(kafka.numbers(0, 1), []);
+}
+
+#[test]
+fn a_lookup_by_time_finds_timestamps_that_lie_ahead_also_after_a_truncation_and_a_restart() {
+    const YEAR_2200: i64 = 7_258_118_400_000;
+    let produce = |server: &TestServer, timestamps: &[i64]| {
+        let value = vec![b' '; 100 << 10];
+        for timestamp in timestamps {
+            let mut writer = BatchWriter::default();
+            let record = Record { timestamp: *timestamp, value: Some(&value), ..Record::default() };
+            assert!(writer.push(0, &record, usize::MAX));
+            server.kafka().produce(&[(0, writer.finish())]);
+        }
+    };
+    let look_up = |server: &TestServer| {
+        [6, YEAR_2200, YEAR_2200 + 1].map(|time| server.kafka().list_offsets(&[(0, time)])[0])
+    };
+
+    let mut server = start_with_topic("--seal-after 1h", 1);
+    produce(&server, &[1, 2, 3, 4, YEAR_2200, 5, 6, 7]);
+    assert_eq!(look_up(&server), [4, 4, -1]);
+    produce(&server, &[8, YEAR_2200 + 1]);
+    assert_eq!(look_up(&server), [4, 4, 9]);
+
+    server.request("POST", "/v1/streams/t/truncate?last=1&force=true").expect(200);
+    produce(&server, &[YEAR_2200 + 1, 1, 1, 1, 1, 1, 1, 1, 1, 1]);
+    assert_eq!(look_up(&server), [1, 1, 1]);
+    server.restart("");
+    assert_eq!(look_up(&server), [1, 1, 1]);
 }
 
 #[test]

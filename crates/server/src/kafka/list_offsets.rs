@@ -2,18 +2,13 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::ops::ControlFlow;
-use std::time::{Duration, UNIX_EPOCH};
 
 use kafka_wire::{EpochEndOffset, ErrorCode, KafkaResult, ListedOffset, PerPartition};
 use rtrans::TransId;
-use sealer::Envelope;
 use streams::{Error, NamedStream, Topic, TopicRecord};
 
 use crate::kafka::broker::{Caller, map_partitions, to_kafka_error};
 use crate::kafka::scan::to_kafka_record;
-
-/// A search by timestamp assumes that no record's timestamp is more than this far ahead of its append time.
-const TIMESTAMP_SKEW_MAX: Duration = Duration::from_hours(1);
 
 /// The special timestamps of `ListOffsets` that request the latest and the earliest offset, and the first record with the
 /// greatest timestamp.
@@ -116,7 +111,9 @@ impl TimestampSearch {
     }
 
     fn run(&mut self, stream: &NamedStream, topic: &Topic) -> Result<(), Error> {
-        let Some(earliest) = self.earliest_wanted() else { return Ok(()) };
+        if self.earliest_wanted().is_none() {
+            return Ok(());
+        }
         let unreadable = stream.unreadable_records()?;
 
         if let Some(base) = &topic.base {
@@ -133,11 +130,9 @@ impl TimestampSearch {
             }
         }
 
-        let earliest_append = UNIX_EPOCH
-            + Duration::from_millis(earliest.min(Envelope::TIMES.end).unsigned_abs())
-                .saturating_sub(TIMESTAMP_SKEW_MAX);
+        let Some(earliest) = self.earliest_wanted() else { return Ok(()) };
+        let first = stream.seek_timestamp(topic, earliest)?;
         let end = topic.ids().end;
-        let first = topic.log.seek_time(earliest_append)?.unwrap_or(end).clamp(topic.first_in_log(), end);
         let position = topic.entry_at(first)?;
         for partition in 0..topic.partitions {
             if position.offset(partition) >= topic.offsets(partition).end {

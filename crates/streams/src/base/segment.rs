@@ -78,6 +78,14 @@ impl<'a> TopicRecord<'a> {
         self.record.appended_at.map_or(0, host::unix_ms)
     }
 
+    /// Returns the timestamp that a Kafka client sees.
+    pub(crate) fn timestamp(&self) -> i64 {
+        match self.envelope() {
+            Some(envelope) => envelope.sent_at_ms.unwrap_or(-1),
+            None => self.appended_ms().cast_signed(),
+        }
+    }
+
     pub(super) fn envelope(&self) -> Option<Envelope<'a>> {
         Envelope::read(self.record.type_no, self.record.bytes)
     }
@@ -140,11 +148,7 @@ impl SegmentWriter {
         }
         segment.ids.1 = record.id.get() + 1;
         segment.offsets.entry(partition).or_insert((offset, offset)).1 = offset + 1;
-        let timestamp = match kept.envelope() {
-            Some(envelope) => envelope.sent_at_ms.unwrap_or(-1),
-            None => kept.appended_ms().cast_signed(),
-        };
-        segment.timestamp_max = segment.timestamp_max.max(timestamp);
+        segment.timestamp_max = segment.timestamp_max.max(kept.timestamp());
         if merged_ms > 0 {
             segment.tombstones_ms = Some(segment.tombstones_ms.unwrap_or(merged_ms).min(merged_ms));
         }

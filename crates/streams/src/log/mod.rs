@@ -23,4 +23,5 @@ pub(crate) mod retention;
 pub(crate) mod sources;
 pub(crate) mod state;
 pub(crate) mod stream_log;
+pub(crate) mod time_index;
 pub(crate) mod trim;

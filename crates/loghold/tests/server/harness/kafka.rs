@@ -109,6 +109,12 @@ impl KafkaClient {
         self.produce(&[(partition, batch(values, 0))])[0]
     }
 
+    /// Like [`Self::send`], for records that can be erased one by one: none is the latest of a key.
+    pub(crate) fn send_without_keys(&mut self, partition: i32, numbers: &[i64]) {
+        let pair = |number| (None, Some(format!(r#"{{"n":{number}}}"#).into_bytes()));
+        self.produce(&[(partition, keyed_batch(&numbers.iter().map(pair).collect::<Vec<_>>()))]);
+    }
+
     pub(crate) fn list_offsets(&mut self, timestamps: &[(i32, i64)]) -> Vec<i64> {
         let mut body = Vec::new();
         body.put_i32(-1);

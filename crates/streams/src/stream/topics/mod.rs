@@ -5,4 +5,5 @@ mod damaged_groups;
 mod deleted_records;
 pub(crate) mod offsets;
 pub(crate) mod readers;
+mod time_lookup;
 pub(crate) mod topic;

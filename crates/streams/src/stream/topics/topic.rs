@@ -18,6 +18,7 @@ use crate::log::offset_assigner::OffsetAssigner;
 use crate::log::offset_index::OffsetIndex;
 use crate::log::offset_scan::{ScanLimit, log_start};
 use crate::log::stream_log::OpenLog;
+use crate::log::time_index::TimeIndex;
 use crate::metadata::settings::EffectiveSettings;
 use crate::metadata::start_offsets::StartOffsets;
 use crate::task::blocking;
@@ -38,6 +39,7 @@ pub(crate) struct PartitionState {
     /// that the last saved index covers.
     index_lock: Mutex<Option<Range<TransId>>>,
     assigner: Arc<tokio::sync::Mutex<Option<AssignerState>>>,
+    pub(super) times: Mutex<TimeIndex>,
 }
 
 /// An offset assigner, with the open log and its `first_epoch` at creation. Reopening or rolling back the log
