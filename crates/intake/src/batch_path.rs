@@ -3,6 +3,7 @@
 use std::fmt::{self, Display, Formatter};
 use std::str::FromStr;
 
+use crate::credential::without_credential;
 use crate::error::{Error, format_limit};
 use crate::raw_json::{self, entries};
 
@@ -20,6 +21,8 @@ pub struct BatchPath {
     keys: Vec<String>,
     /// The keys after `[]`. Empty if the elements are the records.
     nested_keys: Vec<String>,
+    /// The wrapper's values that contain this are left out.
+    credential: Option<String>,
 }
 
 /// Turns each element of the array in a wrapper object, such as `{"items":[…]}`, into a record. Handles one wrapper at
@@ -37,6 +40,14 @@ pub(crate) struct Unwrapper {
     record: Vec<u8>,
     /// Unwraps the current element, if the path continues within it.
     nested: Option<Box<Unwrapper>>,
+}
+
+impl BatchPath {
+    /// Keeps the request's credential out of the wrapper that each record gets.
+    #[must_use]
+    pub fn omitting(self, credential: Option<String>) -> BatchPath {
+        BatchPath { credential, ..self }
+    }
 }
 
 impl FromStr for BatchPath {
@@ -66,7 +77,7 @@ impl FromStr for BatchPath {
 
             if after.is_empty() {
                 let nested_keys = keys.split_off(nested_from.unwrap_or(keys.len()));
-                return Ok(BatchPath { keys, nested_keys });
+                return Ok(BatchPath { keys, nested_keys, credential: None });
             }
             rest = match after.strip_prefix("[].") {
                 Some(nested) if nested_from.is_none() => {
@@ -93,7 +104,11 @@ impl Display for BatchPath {
 impl Unwrapper {
     pub(crate) fn new(path: BatchPath, record_bytes_max: usize) -> Unwrapper {
         let nested = (!path.nested_keys.is_empty()).then(|| {
-            let nested_path = BatchPath { keys: path.nested_keys.clone(), nested_keys: Vec::new() };
+            let nested_path = BatchPath {
+                keys: path.nested_keys.clone(),
+                nested_keys: Vec::new(),
+                credential: path.credential.clone(),
+            };
             Box::new(Unwrapper::new(nested_path, record_bytes_max))
         });
         Unwrapper {
@@ -112,6 +127,11 @@ impl Unwrapper {
         self.other_fields.clear();
         let array = extract_array(wrapper, &self.path.keys, &mut self.other_fields)
             .map_err(|reason| Error::Malformed(format!("there is no array at {}: {reason}", self.path)))?;
+        if let Some(credential) = &self.path.credential
+            && let Some(rest) = without_credential(&self.other_fields, credential, KEYS_MAX)
+        {
+            self.other_fields = if rest == b"{}" { Vec::new() } else { rest };
+        }
         array.clone_into(&mut self.array);
         self.unread_bytes = array.strip_prefix(b"[").map_or(0, <[u8]>::len);
         Ok(())

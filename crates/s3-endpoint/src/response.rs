@@ -66,8 +66,11 @@ impl S3Error {
         "AccessDenied",
         "only requests to localhost, 127.0.0.1, [::1] and BUCKET.localhost are accepted",
     );
-    pub(crate) const NO_SIGNATURE: S3Error =
-        S3Error::new(403, "AccessDenied", "the request is not signed, and only clients with a key may read");
+    pub(crate) const NO_SIGNATURE: S3Error = S3Error::new(
+        403,
+        "AccessDenied",
+        "the request is not signed, and only clients with a key from the server's --keys may read",
+    );
     pub(crate) const MALFORMED_SIGNATURE: S3Error = S3Error::new(
         400,
         "AuthorizationHeaderMalformed",

@@ -29,7 +29,8 @@ pub(crate) const CERTIFICATE_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The access keys, tokens and TLS certificate. A reload replaces them while the ports stay open.
 #[derive(Debug)]
 pub(crate) struct Credentials {
-    /// Authentication on the S3 port. Without keys, any local process may read the buckets.
+    /// Authentication on the S3 port. With `None`, any local process may read the buckets. A server that has only tokens
+    /// gets an empty set, so that the port is no way around them.
     pub(crate) keys: Option<AccessKeys>,
     /// Authentication on the other ports.
     pub(crate) tokens: Option<Tokens>,
@@ -44,7 +45,10 @@ pub(crate) struct Credentials {
 impl Credentials {
     pub(crate) fn read(auth: &AuthConfig) -> CommandResult<Credentials> {
         Ok(Credentials {
-            keys: auth.keys.as_deref().map(AccessKeys::read).transpose()?,
+            keys: match &auth.keys {
+                Some(file) => Some(AccessKeys::read(file)?),
+                None => auth.tokens.is_some().then(AccessKeys::none),
+            },
             tokens: auth.tokens.as_deref().map(read_tokens).transpose()?,
             ..Credentials::read_tls(auth)?
         })
@@ -162,7 +166,7 @@ impl Sockets {
                 danger: "read the buckets with your credentials",
                 hint: "listen on 127.0.0.1, or require authentication with --keys",
             };
-            listen(config.s3, "--s3", inherited.s3, credentials.keys.is_some(), exposure, &mut ports)
+            listen(config.s3, "--s3", inherited.s3, config.auth.keys.is_some(), exposure, &mut ports)
         });
 
         let http = config.http.map(|address| {

@@ -263,7 +263,7 @@ impl ServerState {
                 }
             }),
             postgres: addresses.and_then(|ports| ports.postgres).map(|address| address.to_string()),
-            needs_key: current.config.auth.keys.is_some(),
+            needs_key: current.config.needs_key(),
             warnings: current.config.warnings(),
             waits_for_bucket: streams.acks_from_bucket(),
             journal_behind_ms: streams.replication_lag().map(quantity::milliseconds),

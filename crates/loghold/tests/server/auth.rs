@@ -161,14 +161,42 @@ fn an_http_consumer_cannot_capture_the_kafka_group_of_another_team() {
 }
 
 #[test]
-fn tokens_without_keys_get_a_warning_and_keys_close_the_catalog() {
+fn tokens_without_keys_close_the_catalog_and_the_files_and_the_server_says_how_to_open_them() {
     let mut server = with_tokens(ADMIN);
+    server.post("people", "{}").token(ADMIN).expect(201);
+    assert_contains(server.catalog_tables("").expect(401).json().to_string(), "--keys");
+    server.catalog("GET", "/loghold?list-type=2").expect(403);
+    let form = "grant_type=client_credentials&client_id=local&client_secret=local";
+    server.catalog("POST", "/v1/oauth/tokens").body(form).expect(401);
     assert_contains(server.log(), "add --keys");
     assert_contains(server.run("status --check --token-file tokens").stdout, "add --keys");
     server.write("keys", "reader:a-secret-of-enough-letters");
     server.restart("--http-token tokens --keys keys");
     assert!(!server.run("status --token-file tokens").stdout.contains("--keys"));
     server.catalog_tables("").expect(401);
+}
+
+#[test]
+fn the_token_of_a_request_is_not_stored_from_its_body() {
+    let server = with_tokens(&format!("{ADMIN}\n{WRITER} append\n"));
+    let escaped = format!("\\u{:04x}{}", WRITER.as_bytes()[0], &WRITER[1..]);
+    for token in [WRITER, &escaped] {
+        let body = format!(
+            r#"{{"writeKey":"{token}","batch":[{{"n":1}}],"context":{{"os":"x","auth":["Bearer {token}"]}}}}"#
+        );
+        let post = |query: &str| {
+            let path = format!("/v1/streams/clicks/records{query}");
+            server.request("POST", &path).header("Authorization", &basic(WRITER, "")).body(body.as_str())
+        };
+        post("?each=batch").expect(201);
+        assert_contains(post("").expect(400).json().to_string(), "writeKey");
+    }
+    let records = server.get("/v1/streams/clicks/records").token(ADMIN).expect(200).text();
+    let texts: Vec<_> = records
+        .lines()
+        .map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap()["text"].clone())
+        .collect();
+    assert_eq!(texts, [r#"{"n":1,"_wrapper":{"context":{"os":"x"}}}"#; 2]);
 }
 
 #[test]

@@ -33,11 +33,19 @@ pub(crate) struct AccessKeys {
 
 impl AccessKeys {
     pub(crate) fn read(file: &Path) -> CommandResult<AccessKeys> {
-        let entries = read(file)?;
+        read(file).map(AccessKeys::of)
+    }
+
+    /// Returns keys that admit nobody.
+    pub(crate) fn none() -> AccessKeys {
+        AccessKeys::of(Vec::new())
+    }
+
+    fn of(entries: Vec<KeyEntry>) -> AccessKeys {
         let permissions =
             entries.iter().map(|entry| (entry.key.clone(), Arc::new(entry.permissions.clone()))).collect();
         let secrets = Keys::new(entries.into_iter().map(|entry| (entry.key, entry.secret)));
-        Ok(AccessKeys { secrets, permissions: Arc::new(ArcSwap::from_pointee(permissions)) })
+        AccessKeys { secrets, permissions: Arc::new(ArcSwap::from_pointee(permissions)) }
     }
 
     pub(crate) fn replace(&self, newer: &AccessKeys) {

@@ -1,5 +1,6 @@
 //! Token authentication for all ports but the S3 port: the `--http-token` file, and each token's permissions.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -82,21 +83,27 @@ impl Tokens {
         is_allowed().then_some(is_allowed)
     }
 
-    /// Authenticates a request, and returns its token's permissions. Besides a bearer token, accepts what log shippers
-    /// send: Basic authentication with the token as the password (or as the user, if there is no password), and an
-    /// Elasticsearch API key.
+    /// Authenticates a request, and returns its token's permissions.
     pub(crate) fn authenticate(&self, headers: &HeaderMap) -> Option<Arc<Permissions>> {
+        self.permissions_of(&self.token_in(headers)?)
+    }
+
+    /// Returns the token that a request offers. Besides a bearer token, accepts what log shippers send: Basic
+    /// authentication with the token as the password (or as the user, if there is no password), and an Elasticsearch API key.
+    pub(crate) fn token_in<'h>(&self, headers: &'h HeaderMap) -> Option<Cow<'h, str>> {
         let (scheme, credentials) = header(headers, AUTHORIZATION)?.split_once(' ')?;
+        let credentials = credentials.trim();
         let is_api_key = scheme.eq_ignore_ascii_case("apikey");
-        if is_api_key && let Some(permissions) = self.permissions_of(credentials.trim()) {
-            return Some(permissions);
+        if scheme.eq_ignore_ascii_case("bearer") || (is_api_key && self.permissions_of(credentials).is_some())
+        {
+            return Some(credentials.into());
         }
-        if is_api_key || scheme.eq_ignore_ascii_case("basic") {
-            let pair = String::from_utf8(BASE64.decode(credentials.trim()).ok()?).ok()?;
-            let (user, password) = pair.split_once(':')?;
-            return self.permissions_of(if password.is_empty() { user } else { password });
+        if !(is_api_key || scheme.eq_ignore_ascii_case("basic")) {
+            return None;
         }
-        if scheme.eq_ignore_ascii_case("bearer") { self.permissions_of(credentials.trim()) } else { None }
+        let pair = String::from_utf8(BASE64.decode(credentials).ok()?).ok()?;
+        let (user, password) = pair.split_once(':')?;
+        Some(if password.is_empty() { user } else { password }.to_owned().into())
     }
 
     /// Returns a token's permissions, or `None` if it is unknown. Compares digests, so that timing reveals nothing

@@ -254,15 +254,19 @@ impl ServerConfig {
         }
     }
 
-    /// Returns warnings about options that cover less than their names suggest, such as `--http-token`, which does not
-    /// protect the S3 port.
+    /// Returns whether the S3 port admits only clients with an access key.
+    pub(crate) fn needs_key(&self) -> bool {
+        self.auth.keys.is_some() || self.auth.tokens.is_some()
+    }
+
+    /// Returns warnings about options that do more or less than their names suggest.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         let buckets = &self.buckets;
         if self.auth.tokens.is_some() && self.auth.keys.is_none() && !buckets.is_empty() {
             warnings.push(
-                "--http-token does not protect the catalog and S3 address (--s3), so every user of this \
-                 machine can read all tables: add --keys"
+                "the catalog and S3 address (--s3) admits nobody, because tokens are no access keys: for query \
+                 engines and `loghold sql`, add --keys"
                     .to_owned(),
             );
         }

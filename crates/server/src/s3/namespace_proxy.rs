@@ -63,7 +63,7 @@ impl NamespaceProxy {
             catalog: catalog.clone(),
             rest: Arc::clone(rest),
             local_namespace: streams.node_config().map(|node| node.namespace.clone()),
-            has_keys: config.auth.keys.is_some(),
+            has_keys: config.needs_key(),
             certificate: config.auth.tls_cert.clone(),
             peers: Mutex::default(),
         }

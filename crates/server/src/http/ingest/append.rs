@@ -76,8 +76,12 @@ pub(crate) async fn append(call: RequestContext, params: AppendParams) -> Result
             }
             _ => intake::read_records(&api, &headers, body, bytes_max).await?,
         };
+        let token = api.server.credentials.tokens.as_ref().and_then(|tokens| tokens.token_in(&headers));
         if let Some(EachParam(each)) = each {
+            let each = each.omitting(token.map(String::from));
             body = Box::pin(intake::unnest(&api, form, body, &mut reservation, each)).await?;
+        } else if let Some(token) = token.filter(|_| form == BodyFormat::Lines) {
+            intake::ensure_no_token(&body, &token)?;
         }
 
         let mut append = LogAppendParams { type_no, durability, behind }

@@ -79,6 +79,14 @@ fn starts_like_form(body: &[u8]) -> bool {
     body.iter().take(64).find(|byte| !byte.is_ascii_alphanumeric() && **byte != b'_') == Some(&b'=')
 }
 
+/// Fails if the first record is the wrapper of a sender that repeats its token there.
+pub(crate) fn ensure_no_token(lines: &[u8], token: &str) -> Result<(), Problem> {
+    let Some(key) = intake::key_of_credential(lines, token) else { return Ok(()) };
+    let key = String::from_utf8_lossy(key);
+    Err(Problem::invalid(format!("the body has the request's token in {key}, where every reader would find it"))
+        .hint("nothing was appended; remove that key, or unwrap a batch with ?each=PATH, which leaves the token out"))
+}
+
 /// Unnests batches: returns one record for each element of the array at the path `each`.
 pub(crate) async fn unnest(
     api: &ApiState,
