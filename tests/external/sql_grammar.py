@@ -471,11 +471,11 @@ CLAUSES = {
     + lines("""
         (FROM t WHERE <bool>) t
         (FROM t ORDER BY <key>, id LIMIT 12) t
-        (SELECT * REPLACE (<int> AS n, <text> AS s) FROM t) t
-        (SELECT * REPLACE (<double> AS x, <instant> AS seen) FROM t) t
+        (SELECT * REPLACE (<int> AS n, <text> AS s, _rest AS _rest, _exact AS _exact, _raw AS _raw) FROM t) t
+        (SELECT * REPLACE (<double> AS x, <instant> AS seen, _rest AS _rest, _exact AS _exact, _raw AS _raw) FROM t) t
         (FROM t WHERE id > 10 UNION ALL FROM u) t
         (SELECT b.* FROM t a JOIN t b ON a.id + 1 = b.id) t
-        (SELECT b.* REPLACE (a.id AS id) FROM t a LEFT JOIN u b ON a.id = b.id * 2) t
+        (SELECT b.* REPLACE (a.id AS id, b._rest AS _rest, b._exact AS _exact, b._raw AS _raw) FROM t a LEFT JOIN u b ON a.id = b.id * 2) t
     """),
     "where": ["", "", "WHERE <bool>", "WHERE id % 4 = <count>"],
     "having": ["", "", "HAVING count(*) > 1", "HAVING <extreme>(<T>) <compares> <T_literal>", "HAVING sum(<int>) > <count>"],

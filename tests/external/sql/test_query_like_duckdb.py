@@ -13,7 +13,7 @@ from stream_daemon import idle_daemon  # noqa: F401 - a fixture
 from stream_engines import AT_ONCE, NEVER, Streams, connected_streams  # noqa: F401 - a fixture
 
 QUERIES = """
-SELECT * EXCLUDE (items, tags) FROM orders
+SELECT * EXCLUDE (items, tags, _rest, _exact, _raw) FROM orders
 SELECT id, items, tags, customer.* FROM orders WHERE id > {id}
 SELECT createdat, CreatedAt AS again, CUSTOMER.City, o.customer.ADDRESS.zip FROM Orders o WHERE O.Id <= {id}
 SELECT items[1].qty, items[-1].SKU, items[9].qty, tags[2], len(items), length(customer.city), customer['city'] FROM orders

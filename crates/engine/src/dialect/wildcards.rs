@@ -1,5 +1,7 @@
 //! Expands `*`, `table.*` and `struct.*`, with their `EXCLUDE` and `REPLACE`, and checks a wildcard in `count`.
 
+use std::collections::BTreeMap;
+
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::DFSchema;
 use datafusion::error::Result;
@@ -16,6 +18,25 @@ use crate::dialect::scope::{Column, Scope, is_same_name};
 use crate::dialect::syntax::{function_name, quoted, with_fields};
 use crate::dialect::walk::{Visitor, walk};
 use crate::error::invalid_query;
+
+/// The system columns that keep the originals of a row's other values.
+const ORIGINALS: [&str; 4] = ["_rest", "_exact", "_raw", "_encoded"];
+
+/// The system columns whose values are in no other column.
+const METADATA: [&str; 9] = [
+    "_record",
+    "_appended_at",
+    "_type",
+    "_partition",
+    "_offset",
+    "_headers",
+    "_sent_at",
+    "_tombstone",
+    "_schema_id",
+];
+
+/// The two forms of a Kafka record's key.
+const KEYS: [&str; 2] = ["_key", "_key_json"];
 
 /// Returns the columns that `prefix.*` stands for, or `*` if there is no `prefix`.
 pub(super) fn wildcard_columns(
@@ -65,12 +86,15 @@ pub(crate) fn has_wildcard(statement: &mut Statement) -> Result<bool> {
 }
 
 /// Returns the outputs of a wildcard. The names in the expressions of its `REPLACE` must be resolved.
+///
+/// `EXCLUDE` and `REPLACE` also omit the system columns that may have copies of their column's values.
 pub(super) fn wildcard_outputs(mut scope: Scope, options: WildcardAdditionalOptions) -> Result<Vec<Output>> {
     let excluded = match options.opt_exclude {
         Some(ExcludeSelectItem::Single(name)) => vec![name],
         Some(ExcludeSelectItem::Multiple(names)) => names,
         None => Vec::new(),
     };
+    let mut removed: Vec<Column> = Vec::new();
     for path in excluded.iter().map(identifiers) {
         let Some((name, qualifiers)) = path.split_last() else { continue };
         let is_excluded = |column: &Column| {
@@ -79,21 +103,35 @@ pub(super) fn wildcard_outputs(mut scope: Scope, options: WildcardAdditionalOpti
         if !scope.columns.iter().any(is_excluded) {
             return Err(scope.unknown(&path));
         }
-        scope.columns.retain(|column| !is_excluded(column));
+        removed.extend(scope.columns.extract_if(.., |column| is_excluded(column)));
     }
-    let mut outputs: Vec<Output> = scope
-        .columns
-        .iter()
-        .map(|column| Output::new(column.value.clone(), Origin::Wildcard, &column.name))
-        .collect();
+
+    let mut replacements = BTreeMap::new();
     for item in options.opt_replace.into_iter().flat_map(|replace| replace.items) {
-        let index = scope.position(None, &item.column_name)?;
-        let Some(output) = index.and_then(|index| outputs.get_mut(index)) else {
+        let Some(index) = scope.position(None, &item.column_name)? else {
             return Err(scope.unknown(&[item.column_name]));
         };
-        *output = Output::new(item.expr, Origin::Alias, &output.name);
+        removed.extend(scope.columns.get(index).cloned());
+        replacements.insert(index, item.expr);
     }
-    Ok(outputs)
+    let outputs =
+        scope.columns.iter().enumerate().filter_map(|(index, column)| match replacements.remove(&index) {
+            Some(expr) => Some(Output::new(expr, Origin::Alias, &column.name)),
+            None if removed.iter().any(|original| may_copy(column, original)) => None,
+            None => Some(Output::new(column.value.clone(), Origin::Wildcard, &column.name)),
+        });
+    Ok(outputs.collect())
+}
+
+/// Returns whether `column` may have the values of `original`.
+fn may_copy(column: &Column, original: &Column) -> bool {
+    let copies: &[&str] = match original.name.as_str() {
+        name if ORIGINALS.contains(&name) || METADATA.contains(&name) => &[],
+        name if KEYS.contains(&name) => &KEYS,
+        _ => &ORIGINALS,
+    };
+    // The merged key of a join has no table.
+    copies.contains(&column.name.as_str()) && (original.table.is_none() || original.table == column.table)
 }
 
 /// Rejects a wildcard in `count` unless it means all rows. `DataFusion` would count all rows whatever it means.

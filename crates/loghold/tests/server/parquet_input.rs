@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::harness::{Process, TestServer, assert_contains, pluck, text};
+use crate::views::create;
 
 /// Records with every kind of value that a cell alone does not show.
 const RECORDS: &str = r#"{"n":1,"@timestamp":"2026-03-01T09:30:00.123456789Z","user-agent":7,"labels":{"app":"a"},"ratio":0.5}
@@ -108,15 +109,33 @@ fn logged(server: &TestServer, stream: &str) -> String {
 }
 
 #[test]
+fn exclude_and_replace_leave_no_value_in_system_columns() {
+    let server = TestServer::start("");
+    server.pipe(SECRETS, "append old --format lines").exit(0);
+    create(&server, "masked", "SELECT * EXCLUDE (pw, o, l, at) REPLACE (0 AS card) FROM old");
+    for sql in [
+        "FROM masked",
+        "SELECT * EXCLUDE (card, pw, o, l, at) FROM old",
+        "SELECT * REPLACE (0 AS card, 0 AS pw, 0 AS o, 0 AS l, 0 AS at) FROM (FROM old)",
+        "SELECT b.* EXCLUDE (card, pw, o, l, at) FROM old a JOIN old b USING (id)",
+    ] {
+        let rows = server.rows(&format!("SELECT * EXCLUDE (_appended_at) FROM ({sql})")).to_string();
+        assert!(rows.contains(r#""id":6"#) && !rows.contains("4111"), "{sql}: {rows}");
+    }
+    let rest = "SELECT count(_rest) AS n FROM (SELECT * EXCLUDE (_record, _raw) FROM old)";
+    assert_eq!(server.rows(rest), server.rows("SELECT count(_rest) AS n FROM old"));
+}
+
+#[test]
 fn masked_and_omitted_values_do_not_come_back_through_system_columns() {
     let server = TestServer::start("");
     server.pipe(SECRETS, "append old --format lines").exit(0);
     let masks = [
-        "* REPLACE (0 AS card, 'x' AS pw, 'x' AS o, [1] AS l, CAST(old.at AS DATE) AS at)",
-        "* EXCLUDE (at) REPLACE (NULL AS card, NULL AS pw, NULL AS o, NULL AS l)",
-        "* EXCLUDE (at, o, l) REPLACE (substr(CAST(card AS VARCHAR), 1, 1) AS card, length(pw) AS pw)",
-        "* EXCLUDE (card, pw, o, l, at, _rest)",
-        "* EXCLUDE (card, pw, o, l, at, _raw, _rest)",
+        "* REPLACE (0 AS card, 'x' AS pw, 'x' AS o, [1] AS l, CAST(old.at AS DATE) AS at), _rest, _exact, _raw",
+        "* EXCLUDE (at) REPLACE (NULL AS card, NULL AS pw, NULL AS o, NULL AS l), _rest, _exact, _raw",
+        "* EXCLUDE (at, o, l) REPLACE (substr(CAST(card AS VARCHAR), 1, 1) AS card, length(pw) AS pw), _rest, _exact, _raw",
+        "* EXCLUDE (card, pw, o, l, at), _exact, _raw",
+        "* EXCLUDE (card, pw, o, l, at), _exact",
         "id, _exact",
         "id, _raw",
     ];
@@ -153,14 +172,18 @@ fn a_line_is_copied_from_raw_only_if_its_text_is_unchanged() {
     server.run("append same a --lenient");
     assert_eq!(server.records("same"), server.records("old"));
 
-    export(&server, "a", "SELECT * REPLACE (replace(_text, '4111', 'x') AS _text) FROM old ORDER BY _record");
+    export(
+        &server,
+        "a",
+        "SELECT * REPLACE (replace(_text, '4111', 'x') AS _text), _rest, _exact, _raw FROM old ORDER BY _record",
+    );
     assert_contains(server.run("append masked a --lenient").stderr, "not from its original record");
     assert_eq!(
         logged(&server, "masked"),
         "{\"_text\":\"card x \u{fffd}\"}\n{\"_text\":\"x\"}\n[1]\n\x01\x02"
     );
 
-    export(&server, "a", "SELECT * EXCLUDE (_text) FROM old ORDER BY _record");
+    export(&server, "a", "SELECT * EXCLUDE (_text), _rest, _exact, _raw FROM old ORDER BY _record");
     let error = server.fail(2, "append kept a --like old");
     let quoted: Vec<&str> = error.split('`').skip(1).step_by(2).collect();
     export(&server, "a", &format!("{} FROM old ORDER BY _record", quoted.concat()));
@@ -173,7 +196,7 @@ fn a_parsed_line_does_not_come_back_beside_its_masked_fields() {
     let server = TestServer::start("");
     server.run("stream pin old _text fields(logfmt)");
     server.pipe("id=a card=4111\n", "append old --format lines").exit(0);
-    export(&server, "a", "SELECT * EXCLUDE (card) FROM old");
+    export(&server, "a", "SELECT * EXCLUDE (card), _rest, _exact, _raw FROM old");
     server.run("append new a --like old");
     assert_eq!(logged(&server, "new"), r#"{"id":"a"}"#);
 }
@@ -183,7 +206,7 @@ fn a_key_with_the_name_of_a_system_column_is_data() {
     let server = TestServer::start("");
     server.append("old", r#"{"_raw":"a","_exact":"b","_record":7,"n":1}"#);
     server.append("old", r#"{"n":"4111"}"#);
-    export(&server, "a", "SELECT * EXCLUDE (n) FROM old ORDER BY _record");
+    export(&server, "a", "SELECT * EXCLUDE (n), _rest, _exact, _raw FROM old ORDER BY _record");
     server.run("append new a --like old");
     assert_eq!(logged(&server, "new"), "{\"_raw\":\"a\",\"_exact\":\"b\",\"_record\":7}\n{}");
 }
