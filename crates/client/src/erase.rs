@@ -1,6 +1,6 @@
 //! `loghold stream erase`: erases selected records, and waits until their rows are deleted from the table.
 
-use api::reports::erasure::ErasingReport;
+use api::reports::erasure::{ErasingReport, REVERTED_KEYS_HINT, reverted_keys};
 use api::reports::stream::StreamReport;
 use cli::args::settings::Settings;
 use cli::args::stream::EraseArguments;
@@ -106,12 +106,9 @@ async fn validate_ids(
         )));
     }
 
-    if keys_reverted > 0 {
-        print_message(&format!(
-            "warning: {name} has keyed records, and for {} an older value becomes the latest. \
-             Erase all records of a key, or produce a tombstone for it",
-            counted(keys_reverted, "key")
-        ));
+    // The dry run of a later batch does not know that the earlier ones erase a key's older records.
+    if keys_reverted > 0 && records.len() <= ERASED_MAX as u64 {
+        return Err(CommandError::usage(reverted_keys(name, keys_reverted)).hint(REVERTED_KEYS_HINT));
     }
     if !are_keys_checked {
         client.notes.note("the server could not check whether an older record of a key becomes the latest");

@@ -64,6 +64,40 @@ pub(crate) fn mentions(condition: &str, column: &str) -> bool {
     words(condition).iter().any(|word| word.eq_ignore_ascii_case(column))
 }
 
+/// Returns a condition that holds in each row that `condition` may select, whatever the value of `column` is. It consists
+/// of the operands of the outermost `AND` that do not mention that column.
+pub(crate) fn without_column(condition: &str, column: &ColumnReport) -> String {
+    let mut others = conjuncts(condition);
+    others.retain(|conjunct| !mentions(conjunct, last_segment(&column.name)));
+    // NULL may stand for a misfit of another column.
+    let others = others.iter().map(|conjunct| format!("(\n{conjunct}\n) IS NOT FALSE AND "));
+    others.chain(["true".to_owned()]).collect()
+}
+
+fn conjuncts(condition: &str) -> Vec<&str> {
+    let mut conjuncts = Vec::new();
+    let (mut start, mut depth, mut open_betweens) = (0, 0, 0);
+    for token in tokens(condition) {
+        match token.text.to_ascii_uppercase().as_str() {
+            "(" | "[" | "{" | "CASE" => depth += 1,
+            ")" | "]" | "}" | "END" => depth -= 1,
+            // `end` may be the name of a field.
+            _ if depth < 0 => return vec![condition],
+            _ if depth > 0 => {}
+            "OR" | "XOR" => return vec![condition],
+            "BETWEEN" => open_betweens += 1,
+            "AND" if open_betweens > 0 => open_betweens -= 1,
+            "AND" => {
+                conjuncts.push(&condition[start..token.start]);
+                start = token.end();
+            }
+            _ => {}
+        }
+    }
+    conjuncts.push(&condition[start..]);
+    if depth == 0 { conjuncts } else { vec![condition] }
+}
+
 /// Returns an SQL expression that is not NULL in the rows whose value did not match the type of `column`.
 pub(crate) fn misfit_expression(column: &ColumnReport) -> String {
     if has_plain_path(column) { format!("_rest->'$.{}'", column.path) } else { "_rest".to_owned() }
@@ -109,6 +143,23 @@ mod tests {
     fn words_in_string_literals_are_not_identifiers() {
         assert_eq!(words(r#"a.b = 'it''s c' OR "d é">1"#), ["a", "b", "OR", "d é", "1"]);
         assert_eq!(words("a = $$_rest$$ /* it's _rest */ OR `b`"), ["a", "OR", "b"]);
+    }
+
+    #[test]
+    fn only_the_outermost_and_separates_conjuncts() {
+        assert_eq!(
+            conjuncts("a BETWEEN 1 AND 2 and (b OR c) AND d = 'AND'"),
+            ["a BETWEEN 1 AND 2 ", " (b OR c) ", " d = 'AND'"]
+        );
+        for whole in [
+            "a AND b OR c",
+            "CASE WHEN a AND b THEN c END",
+            "NOT (a AND b)",
+            "x.end AND (a OR b)",
+            "a AND x.case OR b",
+        ] {
+            assert_eq!(conjuncts(whole), [whole]);
+        }
     }
 
     #[test]

@@ -8,7 +8,7 @@ use api::reports::table::StreamRow;
 use cli::process::exit::{CommandError, CommandResult, Exit};
 use cli::process::input::read_text;
 use cli::terminal::output::{escape_control, print_message};
-use quantity::counted;
+use quantity::{counted, shell_word};
 use query_wire::Format;
 use serde::Serialize;
 
@@ -129,7 +129,7 @@ pub(crate) async fn by_condition(
     }
 
     let records = select(client, name, condition, "true").await?;
-    ensure_no_misfit_selected(client, name, condition, &columns).await?;
+    ensure_no_misfit_selectable(client, name, condition, &columns).await?;
     warn_of_converted_containers(client, name, condition, &columns).await?;
     warn_of_undecoded_records(client, name, condition, &columns).await?;
     if let Some(partial) = erase_ambiguity::with_partial_matches(condition)
@@ -176,10 +176,9 @@ async fn select(client: &ApiClient, name: &str, condition: &str, filter: &str) -
     }
 }
 
-/// Fails if `condition` selects a row with a misfit (a value of the wrong type) in a column that the condition
-/// mentions. The table has NULL in place of a misfit, so the condition did not see the record's value. Only warns if
-/// such rows exist and none is selected.
-async fn ensure_no_misfit_selected(
+/// Fails if `condition` could select a row with a misfit (a value of the wrong type) in a column that it mentions. The
+/// table has NULL in place of a misfit, so the condition does not see the record's value.
+async fn ensure_no_misfit_selectable(
     client: &ApiClient,
     name: &str,
     condition: &str,
@@ -187,21 +186,21 @@ async fn ensure_no_misfit_selected(
 ) -> CommandResult<()> {
     for column in erase_ambiguity::columns_with_misfits(condition, columns) {
         let misfit = erase_ambiguity::misfit_expression(column);
-        let selected = select(client, name, condition, &format!("{misfit} IS NOT NULL")).await?;
-        if !selected.is_empty() {
-            let message = format!(
-                "nothing was erased: in {}, {} is NULL only because its value does not match the column type",
-                counted(selected.len(), "selected row"),
-                column.name
-            );
-            return Err(CommandError::usage(message).hint(format!("the values are in _rest: to keep those rows, write (CONDITION) AND {misfit} IS NULL; any condition that mentions _rest is accepted")));
-        }
-        print_message(&format!(
-            "warning: the condition does not see {} of {} that did not match the column type: compare \
-             {misfit} too",
-            counted(column.misfits, "value"),
+        let filter =
+            format!("{misfit} IS NOT NULL AND {}", erase_ambiguity::without_column(condition, column));
+        let Some((count, ids)) = first_records(client, name, &filter).await? else { continue };
+        let message = format!(
+            "nothing was erased: the condition cannot see {} in {count} (_record {ids}), whose value does not match the \
+             column type",
             column.name
-        ));
+        );
+        let pin = column.suggested_pin.as_ref().map_or_default(|kind| {
+            let words = [name, &column.path, kind].map(shell_word);
+            format!("first run `loghold stream pin {}`, or ", words.join(" "))
+        });
+        return Err(CommandError::usage(message).hint(format!(
+            "{pin}compare {misfit} too, which has those values; to keep those rows, write (CONDITION) AND {misfit} IS NULL"
+        )));
     }
     Ok(())
 }

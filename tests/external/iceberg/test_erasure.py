@@ -68,7 +68,7 @@ def offsets_by_kcat(port: int, topic: str, *options: str) -> list[int]:
 def test_kafka_consumers_skip_erased_records_and_reach_the_end(daemon: Daemon) -> None:
     kafka_client.send("t", *({"key": key, "value": b"{}"} for key in "abcbde"))
     daemon.run("stream", "set", "t", "cleanup-policy=compact", "log-compaction=off")
-    assert "for 1 key an older value becomes the latest" in daemon.run("stream", "erase", "t", "--dry-run", stdin=b"4\n5").stderr
+    assert "for 1 key of t, an older value" in daemon.run("stream", "erase", "t", "--dry-run", stdin=b"4\n5", code=2).stderr
     assert "older value" not in daemon.run("stream", "erase", "t", "--dry-run", stdin=b"2\n4").stderr
     daemon.run("stream", "erase", "t", "--yes", stdin=b"1\n3\n5\n6")
     for first, expected in ((0, [1, 3]), (4, [])):

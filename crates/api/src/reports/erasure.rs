@@ -15,6 +15,17 @@ const BEYOND_REACH: [&str; 3] = [
     "the names of columns that these records created",
 ];
 
+pub const REVERTED_KEYS_HINT: &str =
+    "erase all records of such a key, or first produce a tombstone or a newer record for it";
+
+/// Returns why an erasure is refused that takes the latest record of some keys, and leaves an older one.
+pub fn reverted_keys(stream: &str, keys: u64) -> String {
+    format!(
+        "nothing was erased: for {} of {stream}, an older value would become the latest",
+        counted(keys, "key")
+    )
+}
+
 /// The progress of erasures. Each count is the number of records whose values may still exist in that place.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ErasingReport {

@@ -233,10 +233,21 @@ fn a_value_that_did_not_fit_its_column_is_not_erased_as_null_and_the_hint_works(
     server.append("a", r#"{"to":{"zip":10115},"n":1}{"to":{"zip":"SW1A"}}{"n":"many"}{"to":{"zip":7}}"#);
     let hint = "_rest->'$.to.zip' IS NULL";
     assert_contains(server.fail(2, r#"stream erase a --yes --where '"to".zip IS NULL'"#), hint);
-    let output = server.run(r#"stream erase a --yes --where '"to".zip = 7'"#);
-    assert_contains(output.stderr, "does not see 1 value of to.zip");
+    for condition in
+        [r#""to".zip = 7"#, r#"coalesce("to".zip, 0) > 9 AND n = 1"#, r#"_record = 4 OR "to".zip = 7"#]
+    {
+        let error = server.fail(2, &format!("stream erase a --yes --where '{condition}'"));
+        assert_contains(error, "cannot see to.zip in 1 record (_record 2)");
+    }
+    server.run(r#"stream erase a --yes --where '"to".zip = 7 AND _record BETWEEN 3 AND 4'"#);
     server.run(&format!(r#"stream erase a --yes --where "(\"to\".zip IS NULL) AND {hint}""#));
     assert_eq!(server.column("a", "_record"), json!([1, 2]));
+
+    let erase = r#"stream erase a --yes --where "\"to\".zip = 'SW1A'""#;
+    let error = server.fail(2, r#"stream erase a --yes --where '"to".zip = 1'"#);
+    server.run(error.split('`').nth(1).unwrap().strip_prefix("loghold ").unwrap());
+    server.run(erase);
+    assert_eq!(server.column("a", "_record"), json!([1]));
 }
 
 #[test]
@@ -262,7 +273,7 @@ fn produce_keys(server: &TestServer, letters: &str) {
 }
 
 #[test]
-fn an_erasure_warns_if_an_older_row_of_a_key_becomes_current_even_if_only_the_table_has_it() {
+fn an_erasure_is_refused_if_an_older_row_of_a_key_becomes_current_even_if_only_the_table_has_it() {
     let mut server = TestServer::start(SEAL_AT_ONCE);
     server.seal_each("t", [1]);
     produce_keys(&server, "aabcCdDz");
@@ -270,8 +281,11 @@ fn an_erasure_warns_if_an_older_row_of_a_key_becomes_current_even_if_only_the_ta
     wait_until("the log is trimmed", || server.record_ids("t") == json!([]));
     server.restart("--seal-after 1h");
     produce_keys(&server, "bdz");
-    let preview = |ids: &str| server.pipe(ids, "stream erase t --dry-run").exit(0).stderr;
-    assert_contains(preview("3"), "for 1 key an older value becomes the latest");
+    assert_contains(
+        server.pipe("3", "stream erase t --yes").exit(2).stderr,
+        "for 1 key of t, an older value",
+    );
+    server.request("POST", "/v1/streams/t/erasures").body("[3]").expect(400);
     for policy in ["delete", "compact"] {
         server.run(&format!("stream set t cleanup-policy={policy}"));
         for (ids, keys) in
@@ -282,10 +296,12 @@ fn an_erasure_warns_if_an_older_row_of_a_key_becomes_current_even_if_only_the_ta
             assert_eq!(response.json()["keys_reverted"], keys, "{policy} {ids}");
         }
     }
+    produce_keys(&server, "A");
+    server.request("POST", "/v1/streams/t/erasures").body("[3]").expect(200);
 }
 
 #[test]
-fn the_warning_recognizes_a_key_after_a_change_of_its_schema() {
+fn the_check_recognizes_a_key_after_a_change_of_its_schema() {
     for (policy, options) in [("delete", SEAL_AT_ONCE), ("delete", ""), ("compact", "")] {
         let server = TestServer::start(options);
         server.kafka().create_topic(1, policy);

@@ -47,11 +47,13 @@ fn an_undecoded_record_raises_a_condition_and_an_erasure_names_it() {
     let server = start_with_topic("");
     server.produce_value(&framed(7, b"\x02ann"));
     server.wait_conditions(&["records_undecoded"]);
-    server.produce_value(&framed(server.register("t-value", &longs(&["n"])), &[2]));
+    let id = server.register("t-value", &longs(&["n"]));
+    server.produce_value(&framed(id, &[2]));
     assert_eq!(try_produce(&server, &framed(7, b"\x02bob")), Err(RETRYABLE));
 
     server.run("stream set t unknown-schemas=accept");
     server.produce_value(&framed(7, b"\x02bob"));
+    server.produce_value(&framed(id, &[4]));
     server.wait_conditions(&[]);
     let preview = server.run("stream erase t --where n=1 --dry-run").stderr;
     assert_contains(
@@ -59,7 +61,7 @@ fn an_undecoded_record_raises_a_condition_and_an_erasure_names_it() {
         "could not examine 2 records whose value was not decoded in full (_record 1, 3)",
     );
     server.run(r#"stream erase t --yes --where "n=1 OR decode_lossy(_raw) LIKE '%bob%'""#);
-    wait_until("the rows are erased", || server.column("t", "_record") == json!([1]));
+    wait_until("the rows are erased", || server.column("t", "_record") == json!([1, 4]));
 }
 
 #[test]

@@ -16,7 +16,7 @@ fn between<'w>(warning: &'w str, before: &str, after: &str) -> &'w str {
 }
 
 #[test]
-fn a_rule_on_lines_fails_after_a_parsing_pin_until_it_is_reloaded_with_the_rewrite() {
+fn a_parsing_pin_is_refused_until_the_rule_on_its_lines_has_the_rewrite() {
     let (server, hook) = (TestServer::start_with_empty_config(""), Webhook::start());
     server.write("access.log", format!("{LINE}\n"));
     server.run("append web access.log");
@@ -29,25 +29,67 @@ fn a_rule_on_lines_fails_after_a_parsing_pin_until_it_is_reloaded_with_the_rewri
     server.reload(&config("_text"));
     hook.expect(&["firing errors"]);
 
-    let warning = server.run("stream pin web _text 'fields(access_log)'").stderr;
-    assert!(warning.contains("the alert rule errors") && !warning.contains("rule none"), "{warning}");
+    let pin = "stream pin web _text 'fields(access_log)'";
+    let error = server.fail(2, pin);
+    assert!(error.contains("the alert rule errors") && !error.contains("rule none"), "{error}");
+    let rewritten = config(between(&error, "write ", " instead"));
+    server.reload(&rewritten);
+    let evaluated = || first_rule(&server)["evaluated_unix_ms"].as_u64();
+    let first = evaluated();
+    wait_until("the rule has run again", || evaluated() > first);
+
+    server.run(pin);
     assert_contains(
         text(&hook.expect(&["firing LogholdAlertRuleFailed"])[0]["text"]),
         "the schema of web has changed",
     );
-    let evaluated = || first_rule(&server)["evaluated_unix_ms"].as_u64();
-    let first = evaluated();
-    wait_until("the rule has run again", || evaluated() > first);
     server.wait_conditions(&["alert_rule_failing"]);
-
-    server.reload(&config("_text"));
-    wait_until("the reload is refused", || {
-        first_rule(&server)["error"].to_string().contains("edit the rule's SQL")
-    });
-    server.reload(&config(between(&warning, "write ", " instead")));
+    server.reload(&rewritten);
     hook.expect(&["resolved LogholdAlertRuleFailed"]);
     server.assert_healthy();
     assert_eq!(pluck(&first_rule(&server)["firing"], "value"), json!(["1"]));
+}
+
+#[test]
+fn a_reload_accepts_no_pin_that_would_resolve_alerts() {
+    let (server, hook) = (TestServer::start_with_empty_config(""), Webhook::start());
+    server.append("t", r#"{"zip":"007"}"#);
+    let config = hook.rule("zeros", "SELECT 1 AS value FROM t WHERE zip::VARCHAR LIKE '00%'");
+    server.reload(&config);
+    hook.expect(&["firing zeros"]);
+    server.run("stream pin t zip long");
+    hook.expect(&["firing LogholdAlertRuleFailed"]);
+    server.reload(&config);
+    wait_until("the reload is refused", || {
+        first_rule(&server)["error"].to_string().contains("edit the rule's SQL")
+    });
+}
+
+#[test]
+fn a_new_misfit_resolves_no_alert_until_a_reload_and_other_misfits_do_not_count() {
+    let (server, hook) = (TestServer::start_with_empty_config(""), Webhook::start());
+    server.append("web", r#"{"status":1,"n":1}{"status":"old"}{"status":502}"#);
+    let sql =
+        "SELECT status AS value FROM web WHERE _record = (SELECT max(_record) FROM web) AND status >= 500";
+    let config = hook.rule("errors", sql);
+    server.reload(&config);
+    hook.expect(&["firing errors"]);
+    server.append("web", r#"{"status":200,"n":"x"}"#);
+    hook.expect(&["resolved errors"]);
+    server.append("web", r#"{"status":502}"#);
+    hook.expect(&["firing errors"]);
+
+    server.append("web", r#"{"status":"502 Bad Gateway"}"#);
+    assert_contains(
+        text(&hook.expect(&["firing LogholdAlertRuleFailed"])[0]["text"]),
+        "status has new values",
+    );
+    let evaluated = || first_rule(&server)["evaluated_unix_ms"].as_u64();
+    let first = evaluated();
+    wait_until("the rule has run again", || evaluated() > first);
+    assert_eq!(pluck(&first_rule(&server)["firing"], "value"), json!(["502"]));
+    server.reload(&config);
+    wait_until("the alert is resolved", || first_rule(&server)["firing"] == json!([]));
 }
 
 #[test]

@@ -5,6 +5,7 @@
 use crate::inference::kind::Kind;
 use crate::inference::names::TEXT;
 use crate::inference::pins::Pin;
+use crate::inference::report::ShapedColumn;
 use crate::inference::schema::{EXACT, RAW, REST};
 use crate::inference::tree::{Node, Shape};
 
@@ -42,6 +43,20 @@ impl Shape {
             let name = changed.iter().find(|name| is_read(name))?;
             Some(format!("{name} has other values of {}: check how the query uses it", pin.path()))
         })
+    }
+
+    /// Returns whether such a query would still run after a pin, but find NULL where its values were.
+    pub fn silences_reader(&self, pin: &Pin, is_read: impl Fn(&str) -> bool) -> bool {
+        pin.parses_lines() && !self.pins.iter().any(Pin::parses_lines) && is_read(TEXT) && !is_read(RAW)
+    }
+
+    /// Returns the columns with misfits that such a query reads. One that reads `_rest` sees their values.
+    pub fn misfits_of_reader(&self, is_read: impl Fn(&str) -> bool) -> Vec<ShapedColumn> {
+        let mut columns = if is_read(REST) { Vec::new() } else { self.columns() };
+        columns.retain(|column| {
+            column.misfits > 0 && column.name.split(['.', '[']).next().is_some_and(&is_read)
+        });
+        columns
     }
 
     fn effect_on_column(&self, pin: &Pin) -> String {

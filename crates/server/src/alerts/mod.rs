@@ -120,6 +120,11 @@ impl Alerts {
         self.configured().iter().filter_map(describe).collect()
     }
 
+    /// Returns whether a rule would never fire again after a pin of `table`.
+    pub(crate) fn is_any_silenced_by(&self, table: &str, pin: &Pin) -> bool {
+        self.configured().iter().any(|rule| rule.is_silenced_by(table, pin))
+    }
+
     /// Evaluates the rules with these names now.
     pub(crate) fn evaluate(&self, names: &[&str]) {
         for rule in self.configured().iter().filter(|rule| names.contains(&rule.state().config.name.as_str()))

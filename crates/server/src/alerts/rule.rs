@@ -47,6 +47,15 @@ pub(super) struct State {
     /// What the evaluations of this SQL have read.
     columns: ColumnsRead,
     schema_change: Option<SchemaChange>,
+    misfits: KnownMisfits,
+}
+
+/// The misfits in the columns that a rule reads. Further ones may hide the rows that keep an alert firing.
+#[derive(Debug, Default)]
+struct KnownMisfits {
+    /// Their number in each column when the firing alerts began. `None` accepts those of the next evaluation.
+    counts: Option<BTreeMap<String, u64>>,
+    is_failing: bool,
 }
 
 /// How a pin has changed the query's result. The rule fails until it is reloaded.
@@ -90,6 +99,7 @@ impl Rule {
             peers: Vec::new(),
             columns: ColumnsRead::default(),
             schema_change: None,
+            misfits: KnownMisfits::default(),
         };
         state.update_peers();
         let [evaluation_due, webhook_due] = Default::default();
@@ -122,7 +132,11 @@ impl Rule {
         if let Some(change) = &mut state.schema_change {
             change.is_reloaded = true;
         }
-        if previous != *config || state.schema_change.is_some() {
+        let accepts_misfits = state.misfits.is_failing || previous.sql != config.sql;
+        if accepts_misfits {
+            state.misfits = KnownMisfits::default();
+        }
+        if previous != *config || state.schema_change.is_some() || accepts_misfits {
             self.evaluation_due.notify_one();
             self.publish(&mut state);
         }
@@ -143,12 +157,18 @@ impl Rule {
         Some(AffectedQuery { kind: QueryKind::AlertRule, name: state.config.name.clone(), effect })
     }
 
+    pub(super) fn is_silenced_by(&self, table: &str, pin: &Pin) -> bool {
+        self.state().columns.is_silenced_by(table, pin)
+    }
+
     /// Only a complete result resolves alerts. A failure is an alert of its own.
     pub(super) fn update(&self, evaluation: Evaluation, now_ms: u64) {
         let Evaluation { alerts, error, tables, columns, stream } = evaluation;
         let mut state = self.state();
         let alerts = state.with_known_labels(&alerts);
+        let misfits = columns.misfits();
         let error = state.check_schemas(columns, error.is_none().then_some(&alerts)).or(error);
+        let error = error.or_else(|| state.check_misfits(misfits, &alerts));
 
         state.evaluated_unix_ms = Some(now_ms);
         state.stream = stream.or_else(|| state.stream.take());
@@ -279,6 +299,31 @@ impl State {
         self.schema_change = None;
         self.columns.extend(columns, alerts.is_none());
         None
+    }
+
+    /// Returns why the result must resolve no alert, if it would, and the query has met new misfits.
+    fn check_misfits(
+        &mut self,
+        misfits: BTreeMap<String, u64>,
+        alerts: &BTreeMap<Labels, Alert>,
+    ) -> Option<String> {
+        let rows = || {
+            self.firing.keys().filter_map(|key| if let Key::Row(labels) = key { Some(labels) } else { None })
+        };
+        let Some(known) = self.misfits.counts.as_ref().filter(|_| rows().next().is_some()) else {
+            self.misfits = KnownMisfits { counts: Some(misfits), is_failing: false };
+            return None;
+        };
+        let would_resolve = rows().any(|labels| !alerts.contains_key(labels));
+        let new =
+            misfits.into_iter().find(|(column, count)| would_resolve && known.get(column) < Some(count));
+        self.misfits.is_failing = new.is_some();
+        new.map(|(column, _)| {
+            format!(
+                "{column} has new values that do not match its type, and the rule sees them as NULL; `loghold stream show` \
+                 names a pin for them, and a reload resolves the alerts without one"
+            )
+        })
     }
 
     /// An alert keeps its labels if a column of integers is widened, so that `7` becomes `7.0`.

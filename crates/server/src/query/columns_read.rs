@@ -16,6 +16,12 @@ struct TableRead {
     names: Option<BTreeSet<String>>,
 }
 
+impl TableRead {
+    fn may_read(&self, name: &str) -> bool {
+        self.names.as_ref().is_none_or(|names| names.contains(name))
+    }
+}
+
 impl ColumnsRead {
     pub(super) fn add_table(&mut self, table: &str, shape: &Shape) {
         self.0.insert(table.to_owned(), TableRead { shape: shape.clone(), names: None });
@@ -41,7 +47,21 @@ impl ColumnsRead {
     /// Returns how a pin would change the query's result, with the rewrite, or `None` if it would not.
     pub(crate) fn effect_of(&self, table: &str, pin: &Pin) -> Option<String> {
         let read = self.0.get(table)?;
-        read.shape.effect_on_reader(pin, |name| read.names.as_ref().is_none_or(|names| names.contains(name)))
+        read.shape.effect_on_reader(pin, |name| read.may_read(name))
+    }
+
+    /// Returns whether the query would find nothing after a pin, without an error.
+    pub(crate) fn is_silenced_by(&self, table: &str, pin: &Pin) -> bool {
+        self.0.get(table).is_some_and(|read| read.shape.silences_reader(pin, |name| read.may_read(name)))
+    }
+
+    /// Returns how many values the query sees as NULL, by `table.column`.
+    pub(crate) fn misfits(&self) -> BTreeMap<String, u64> {
+        let of_table = |(table, read): (&String, &TableRead)| -> Vec<_> {
+            let columns = read.shape.misfits_of_reader(|name| read.may_read(name));
+            columns.into_iter().map(|column| (format!("{table}.{}", column.name), column.misfits)).collect()
+        };
+        self.0.iter().flat_map(of_table).collect()
     }
 
     /// Returns how the pins that a `later` run of the query saw have changed its result.

@@ -10,6 +10,7 @@ use sealer::Pin;
 use streams::table_of;
 
 use crate::auth::permissions::Permissions;
+use crate::http::response::Problem;
 use crate::http::routing::context::RequestContext;
 use crate::query::QueryTables;
 use crate::state::{Reloadable, ServerState};
@@ -53,6 +54,26 @@ impl Readers {
             }
         }
         affected
+    }
+
+    /// Fails if a pin would silence a rule. Only this process knows what a rule has read before, so after a restart nothing
+    /// would show that.
+    pub(super) fn ensure_no_rule_silenced(
+        &self,
+        pin: &Pin,
+        affected: &[AffectedQuery],
+    ) -> Result<(), Problem> {
+        if !self.server.alerts.is_any_silenced_by(&self.table, pin) {
+            return Ok(());
+        }
+        let rules = affected.iter().filter(|query| query.kind == QueryKind::AlertRule);
+        let effects: Vec<_> =
+            rules.map(|rule| format!("the alert rule {}: {}", rule.name, rule.effect)).collect();
+        Err(Problem::invalid(format!(
+            "the pin is refused, because a rule would never fire again: {}",
+            effects.join("; ")
+        ))
+        .hint("edit the rule, reload the configuration, and pin again"))
     }
 
     /// Lets the rules fail at once, instead of at their next interval.

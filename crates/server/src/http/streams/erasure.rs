@@ -1,11 +1,11 @@
 //! Handlers that remove rows from a stream's table: erasure of individual records (for GDPR, for example), and
 //! accepting the loss of damaged files.
 
-use api::reports::erasure::ErasingReport;
+use api::reports::erasure::{ErasingReport, REVERTED_KEYS_HINT, reverted_keys};
 use api::reports::loss::LossReport;
 use schemars::JsonSchema;
 use serde::Deserialize;
-use streams::{AcceptLoss, ERASED_MAX, Erase, Target, blocking};
+use streams::{AcceptLoss, ERASED_MAX, Erase, NamedStream, Target, blocking};
 
 use crate::http::response::{Json, Problem};
 use crate::http::routing::body;
@@ -53,23 +53,25 @@ pub(crate) async fn erase(
         let stream = api.streams().get(&name)?;
         let others_leaving_log = others_leaving_log?;
         let erasing = stream.erasure_progress().await?;
-        // The command makes a dry run before each erasure, which an unreadable table must not prevent.
-        let keys = stream.keys_reverted_by(records).await;
-        if let Err(error) = &keys {
-            tracing::warn!(stream = name, %error, "cannot check whether an erasure reverts keys");
-        }
+        let keys_reverted = keys_reverted_by(&stream, records).await;
         let position = blocking(move || Ok::<_, Problem>(stream.last_place(as_of)?)).await?;
         let as_of = position.map(|position| position.to_string());
-        return Ok(Json(ErasingReport {
-            others_leaving_log,
-            keys_reverted: keys.ok(),
-            as_of,
-            ..erasing.into()
-        }));
+        return Ok(Json(ErasingReport { others_leaving_log, keys_reverted, as_of, ..erasing.into() }));
     }
 
+    if let Ok(stream) = api.streams().get(&name)
+        && let Some(keys @ 1..) = keys_reverted_by(&stream, records.clone()).await
+    {
+        return Err(Problem::invalid(reverted_keys(&name, keys)).hint(REVERTED_KEYS_HINT));
+    }
     let erasing = api.streams().change(Target::Name(&name), Erase(records, as_of)).await?;
     Ok(Json(ErasingReport { others_leaving_log: others_leaving_log.unwrap_or_default(), ..erasing.into() }))
+}
+
+/// Returns `None` if the table cannot be read, which must not prevent an erasure.
+async fn keys_reverted_by(stream: &NamedStream, records: Vec<u64>) -> Option<u64> {
+    let warn = |error: &streams::Error| tracing::warn!(stream = stream.name(), %error, "cannot check whether an erasure reverts keys");
+    stream.keys_reverted_by(records).await.inspect_err(warn).ok()
 }
 
 pub(crate) async fn erasures(

@@ -204,6 +204,7 @@ pub(crate) async fn pin(
     let pin = Pin::newest(&column, &kind, &stored).map_err(Problem::invalid)?;
     let readers = Readers::of(&call);
     let affected = readers.affected_by(&pin).await;
+    readers.ensure_no_rule_silenced(&pin, &affected)?;
     call.api.streams().change(Target::Name(name), pin).await?;
     readers.evaluate_rules(&affected);
     let Json(stream) = report(&call.api, name, ShowParams { last_hour: None }).await?;
