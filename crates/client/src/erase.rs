@@ -110,6 +110,9 @@ async fn validate_ids(
     if keys_reverted > 0 && records.len() <= ERASED_MAX as u64 {
         return Err(CommandError::usage(reverted_keys(name, keys_reverted)).hint(REVERTED_KEYS_HINT));
     }
+    if keys_reverted > 0 {
+        print_message("warning: the erasure stops early if it would make an older value of a key the latest");
+    }
     if !are_keys_checked {
         client.notes.note("the server could not check whether an older record of a key becomes the latest");
     }
@@ -169,7 +172,14 @@ async fn erase(
                 CommandError::new(Exit::Incomplete, message).hint("fix the cause, and run the command again")
             );
         }
-        report = erase_batch(client, name, &batch, as_of).await?;
+        report = erase_batch(client, name, &batch, as_of).await.map_err(|failure| {
+            let first = batch.first().copied().unwrap_or_default();
+            let message = format!(
+                "only the rows before record {first} were erased; from there on, {}",
+                failure.message
+            );
+            CommandError { exit: Exit::Incomplete, message, ..failure }
+        })?;
     }
     note_widened_columns(client, name, records).await;
     print_report(name, records, &report, settings)

@@ -3,7 +3,7 @@
 
 use api::reports::stream::ColumnReport;
 
-use crate::sql_tokens::{Kind, tokens};
+use crate::sql_tokens::{Kind, Token, tokens};
 
 /// Returns the keywords and the identifiers, without their quotes.
 fn words(condition: &str) -> Vec<String> {
@@ -29,49 +29,74 @@ pub(crate) fn shadowed_column<'c>(condition: &str, columns: &'c [ColumnReport]) 
 }
 
 /// Returns the columns in `condition` that have misfits (values that do not match the column's type). Such cells are
-/// NULL although the records have a value. A condition that mentions `_rest`, the column that keeps those values, is
-/// assumed to handle them.
+/// NULL although the records have a value. A condition that looks a column up in `_rest`, which keeps those values, is
+/// assumed to handle it.
 pub(crate) fn columns_with_misfits<'c>(
     condition: &str,
     columns: &'c [ColumnReport],
 ) -> Vec<&'c ColumnReport> {
-    mentioned_columns(condition, columns, "_rest").into_iter().filter(|column| column.misfits > 0).collect()
+    let is_unseen = |column: &&ColumnReport| {
+        column.misfits > 0 && may_read(condition, &column.name) && !looks_up(condition, "_rest", &column.path)
+    };
+    columns.iter().filter(is_unseen).collect()
 }
 
 /// Returns the text columns in `condition` that have converted values, which may be objects or arrays. A condition that
-/// mentions `_exact`, the column that keeps the originals, is assumed to handle them.
+/// looks a column up in `_exact`, which keeps the originals, is assumed to handle it.
 pub(crate) fn columns_with_conversions<'c>(
     condition: &str,
     columns: &'c [ColumnReport],
 ) -> Vec<&'c ColumnReport> {
-    let mentioned = mentioned_columns(condition, columns, "_exact").into_iter();
-    mentioned.filter(|column| column.kind == "text" && column.conversions > 0).collect()
+    let is_unseen = |column: &&ColumnReport| {
+        column.kind == "text"
+            && column.conversions > 0
+            && may_read(condition, &column.name)
+            && !looks_up(condition, "_exact", &column.path)
+    };
+    columns.iter().filter(is_unseen).collect()
 }
 
-/// Returns the columns that `condition` mentions, or none if it mentions the system column `unless`.
-fn mentioned_columns<'c>(
-    condition: &str,
-    columns: &'c [ColumnReport],
-    unless: &str,
-) -> Vec<&'c ColumnReport> {
-    if mentions(condition, unless) {
-        return Vec::new();
-    }
-    columns.iter().filter(|column| mentions(condition, last_segment(&column.name))).collect()
+/// Returns whether `condition` names a column, a struct or list that contains it, or a field of it.
+fn may_read(condition: &str, column: &str) -> bool {
+    let segments: Vec<_> = column.split('.').map(|segment| segment.trim_matches(['"', '[', ']'])).collect();
+    let tokens: Vec<_> = tokens(condition).filter(|token| token.kind != Kind::Comment).collect();
+    (0..tokens.len()).any(|start| {
+        let rest = tokens.split_at(start).1;
+        let fields = rest.get(1..).unwrap_or_default().as_chunks().0.iter();
+        let fields = fields.map_while(|[dot, name]| (dot.text == ".").then_some(name));
+        let mut names = rest.first().into_iter().chain(fields).zip(&segments);
+        names.all(|(token, segment)| token.name().is_some_and(|name| name.eq_ignore_ascii_case(segment)))
+    })
+}
+
+/// Returns whether `condition` reads all of the JSON column `originals`, or has a JSON path to the key at `path`.
+fn looks_up(condition: &str, originals: &str, path: &str) -> bool {
+    let key = last_segment(before_list(path));
+    let names_key = |token: Token<'_>| {
+        token.kind == Kind::String
+            && token.text.trim_matches('\'').split(['.', '/', '[', '"']).any(|part| part == key)
+    };
+    let mut uses = tokens(condition)
+        .filter(|token| token.name().is_some_and(|name| name.eq_ignore_ascii_case(originals)));
+    uses.any(|token| {
+        !condition[token.end()..].trim_start().starts_with("->") || tokens(condition).any(names_key)
+    })
+}
+
+fn before_list(path: &str) -> &str {
+    path.split_once("[]").map_or(path, |(list, _)| list)
 }
 
 pub(crate) fn mentions(condition: &str, column: &str) -> bool {
     words(condition).iter().any(|word| word.eq_ignore_ascii_case(column))
 }
 
-/// Returns a condition that holds in each row that `condition` may select, whatever the value of `column` is. It consists
-/// of the operands of the outermost `AND` that do not mention that column.
-pub(crate) fn without_column(condition: &str, column: &ColumnReport) -> String {
+/// Returns a condition that holds in each row that `condition` may select, whatever its misfits are. It consists of the
+/// operands of the outermost `AND` that read no column with misfits.
+pub(crate) fn without_misfits(condition: &str, columns: &[ColumnReport]) -> String {
     let mut others = conjuncts(condition);
-    others.retain(|conjunct| !mentions(conjunct, last_segment(&column.name)));
-    // NULL may stand for a misfit of another column.
-    let others = others.iter().map(|conjunct| format!("(\n{conjunct}\n) IS NOT FALSE AND "));
-    others.chain(["true".to_owned()]).collect()
+    others.retain(|conjunct| columns_with_misfits(conjunct, columns).is_empty());
+    others.iter().map(|conjunct| format!("(\n{conjunct}\n) AND ")).chain(["true".to_owned()]).collect()
 }
 
 fn conjuncts(condition: &str) -> Vec<&str> {
@@ -100,17 +125,23 @@ fn conjuncts(condition: &str) -> Vec<&str> {
 
 /// Returns an SQL expression that is not NULL in the rows whose value did not match the type of `column`.
 pub(crate) fn misfit_expression(column: &ColumnReport) -> String {
-    if has_plain_path(column) { format!("_rest->'$.{}'", column.path) } else { "_rest".to_owned() }
+    lookup_expression("_rest", column)
 }
 
-/// Returns an SQL expression for the text of a converted value of `column`. If the column's path is no JSON path, the
-/// expression is the object with all of the row's originals.
+/// Returns an SQL expression for the text of a converted value of `column`.
 pub(crate) fn original_expression(column: &ColumnReport) -> String {
-    if has_plain_path(column) { format!("(_exact->>'$.{}')", column.path) } else { "_exact".to_owned() }
+    if column.path.contains("[]") { "_exact".to_owned() } else { lookup_expression("_exact", column) }
 }
 
-fn has_plain_path(column: &ColumnReport) -> bool {
-    column.path.chars().all(|letter| letter.is_ascii_alphanumeric() || "_.".contains(letter))
+/// Returns the text of a column, or of the list that contains it, in the JSON column `originals`. If its path is no JSON
+/// path, that is the object with all of the row's originals.
+fn lookup_expression(originals: &str, column: &ColumnReport) -> String {
+    let path = before_list(&column.path);
+    if path.chars().all(|letter| letter.is_alphanumeric() || "_.-@ ".contains(letter)) {
+        format!("({originals}->>'$.{path}')")
+    } else {
+        originals.to_owned()
+    }
 }
 
 /// Returns the condition as `PostgreSQL` and `DuckDB` 2 read it, if that differs. There `~` and `!~` search for a
@@ -143,6 +174,16 @@ mod tests {
     fn words_in_string_literals_are_not_identifiers() {
         assert_eq!(words(r#"a.b = 'it''s c' OR "d é">1"#), ["a", "b", "OR", "d é", "1"]);
         assert_eq!(words("a = $$_rest$$ /* it's _rest */ OR `b`"), ["a", "OR", "b"]);
+    }
+
+    #[test]
+    fn a_column_is_read_through_its_struct_or_list_but_not_through_a_sibling() {
+        for condition in ["o.id = 1", "t.O.\"id\" = 1", "o['id'] = 1", "to_json(o) LIKE '%1%'", "o.id.x = 1"]
+        {
+            assert!(may_read(condition, "o.id"), "{condition}");
+        }
+        assert!(may_read("list_contains(tags, 7)", "tags[]") && may_read("items[1].q = 1", "items[].q"));
+        assert!(!may_read("o.name = 'o' AND id = 1", "o.id"));
     }
 
     #[test]

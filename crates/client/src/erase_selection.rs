@@ -187,7 +187,7 @@ async fn ensure_no_misfit_selectable(
     for column in erase_ambiguity::columns_with_misfits(condition, columns) {
         let misfit = erase_ambiguity::misfit_expression(column);
         let filter =
-            format!("{misfit} IS NOT NULL AND {}", erase_ambiguity::without_column(condition, column));
+            format!("{misfit} IS NOT NULL AND {}", erase_ambiguity::without_misfits(condition, columns));
         let Some((count, ids)) = first_records(client, name, &filter).await? else { continue };
         let message = format!(
             "nothing was erased: the condition cannot see {} in {count} (_record {ids}), whose value does not match the \
@@ -196,7 +196,7 @@ async fn ensure_no_misfit_selectable(
         );
         let pin = column.suggested_pin.as_ref().map_or_default(|kind| {
             let words = [name, &column.path, kind].map(shell_word);
-            format!("first run `loghold stream pin {}`, or ", words.join(" "))
+            format!("run `loghold stream pin {}` and compare the column as {kind}, or ", words.join(" "))
         });
         return Err(CommandError::usage(message).hint(format!(
             "{pin}compare {misfit} too, which has those values; to keep those rows, write (CONDITION) AND {misfit} IS NULL"

@@ -37,7 +37,9 @@ pub fn run(arguments: &SqlArguments, settings: &Settings) -> CommandResult<Exit>
 
     let has_key = std::env::var_os(KEY_VARIABLE).is_some_and(|key| !key.is_empty());
     if needs_key && !has_key {
-        let hint = format!("set {KEY_VARIABLE} to one of the server's --keys, as ACCESS_KEY:SECRET");
+        let hint = format!(
+            "set {KEY_VARIABLE} to one of the server's --keys, as ACCESS_KEY:SECRET; a server with tokens needs that option"
+        );
         return Err(
             CommandError::new(Exit::Error, format!("the catalog at {catalog} needs a key")).hint(hint)
         );

@@ -15,7 +15,7 @@ use engine_rows::query_error;
 
 use crate::dialect::outputs::{Origin, Output};
 use crate::dialect::scope::{Column, Scope, is_same_name};
-use crate::dialect::syntax::{function_name, quoted, with_fields};
+use crate::dialect::syntax::{call_of, function_name, quoted, with_fields};
 use crate::dialect::walk::{Visitor, walk};
 use crate::error::invalid_query;
 
@@ -87,7 +87,7 @@ pub(crate) fn has_wildcard(statement: &mut Statement) -> Result<bool> {
 
 /// Returns the outputs of a wildcard. The names in the expressions of its `REPLACE` must be resolved.
 ///
-/// `EXCLUDE` and `REPLACE` also omit the system columns that may have copies of their column's values.
+/// System columns may have copies of a column's values. `EXCLUDE` omits them too, and `REPLACE` makes them NULL.
 pub(super) fn wildcard_outputs(mut scope: Scope, options: WildcardAdditionalOptions) -> Result<Vec<Output>> {
     let excluded = match options.opt_exclude {
         Some(ExcludeSelectItem::Single(name)) => vec![name],
@@ -107,17 +107,22 @@ pub(super) fn wildcard_outputs(mut scope: Scope, options: WildcardAdditionalOpti
     }
 
     let mut replacements = BTreeMap::new();
+    let mut replaced = Vec::new();
     for item in options.opt_replace.into_iter().flat_map(|replace| replace.items) {
         let Some(index) = scope.position(None, &item.column_name)? else {
             return Err(scope.unknown(&[item.column_name]));
         };
-        removed.extend(scope.columns.get(index).cloned());
+        replaced.extend(scope.columns.get(index));
         replacements.insert(index, item.expr);
     }
     let outputs =
         scope.columns.iter().enumerate().filter_map(|(index, column)| match replacements.remove(&index) {
             Some(expr) => Some(Output::new(expr, Origin::Alias, &column.name)),
             None if removed.iter().any(|original| may_copy(column, original)) => None,
+            None if replaced.iter().any(|original| may_copy(column, original)) => {
+                let typed_null = call_of("nullif", [column.value.clone(), column.value.clone()]);
+                Some(Output::new(typed_null, Origin::Wildcard, &column.name))
+            }
             None => Some(Output::new(column.value.clone(), Origin::Wildcard, &column.name)),
         });
     Ok(outputs.collect())

@@ -190,6 +190,7 @@ fn the_token_of_a_request_is_not_stored_from_its_body() {
         };
         post("?each=batch").expect(201);
         assert_contains(post("").expect(400).json().to_string(), "writeKey");
+        post("").header("Content-Type", "application/octet-stream").expect(400);
     }
     let records = server.get("/v1/streams/clicks/records").token(ADMIN).expect(200).text();
     let texts: Vec<_> = records

@@ -231,7 +231,7 @@ fn a_key_that_differs_from_another_only_in_case_erases_nothing_and_the_hint_work
 fn a_value_that_did_not_fit_its_column_is_not_erased_as_null_and_the_hint_works() {
     let server = TestServer::start("");
     server.append("a", r#"{"to":{"zip":10115},"n":1}{"to":{"zip":"SW1A"}}{"n":"many"}{"to":{"zip":7}}"#);
-    let hint = "_rest->'$.to.zip' IS NULL";
+    let hint = "(_rest->>'$.to.zip') IS NULL";
     assert_contains(server.fail(2, r#"stream erase a --yes --where '"to".zip IS NULL'"#), hint);
     for condition in
         [r#""to".zip = 7"#, r#"coalesce("to".zip, 0) > 9 AND n = 1"#, r#"_record = 4 OR "to".zip = 7"#]
@@ -248,6 +248,26 @@ fn a_value_that_did_not_fit_its_column_is_not_erased_as_null_and_the_hint_works(
     server.run(error.split('`').nth(1).unwrap().strip_prefix("loghold ").unwrap());
     server.run(erase);
     assert_eq!(server.column("a", "_record"), json!([1]));
+}
+
+#[test]
+fn misfits_in_lists_and_in_several_columns_each_need_their_own_condition() {
+    let server = TestServer::start("");
+    server.append(
+        "a",
+        r#"{"a-b":1,"n":1,"tags":[1]}{"a-b":"x7","n":"y"}{"a-b":3,"n":"y"}{"a-b":4,"tags":["z"]}"#,
+    );
+    let erase = |condition: &str| format!("stream erase a --yes --where \"{condition}\"");
+    for (condition, column) in [
+        ("list_contains(tags, 1)", "tags[]"),
+        ("a_b IS NOT NULL AND n IS NOT NULL", "a_b"),
+        ("(a_b = 0 OR n IS NULL) AND (_rest->>'$.a-b') IS NULL", "n"),
+    ] {
+        assert_contains(server.fail(2, &erase(condition)), &format!("cannot see {column} in"));
+    }
+    assert_contains(server.fail(2, &erase("a_b = 1")), "compare (_rest->>'$.a-b') too");
+    server.run(&erase("a_b = 1 OR (_rest->>'$.a-b') = 'x7'"));
+    assert_eq!(server.column("a", "_record"), json!([3, 4]));
 }
 
 #[test]

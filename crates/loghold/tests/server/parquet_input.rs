@@ -122,6 +122,8 @@ fn exclude_and_replace_leave_no_value_in_system_columns() {
         let rows = server.rows(&format!("SELECT * EXCLUDE (_appended_at) FROM ({sql})")).to_string();
         assert!(rows.contains(r#""id":6"#) && !rows.contains("4111"), "{sql}: {rows}");
     }
+    let both = "SELECT count(*) AS n, count(_raw) AS raw FROM (SELECT * REPLACE (0 AS card) FROM old UNION ALL FROM old)";
+    assert_eq!(server.rows(both), server.rows("SELECT 2 * count(*) AS n, count(_raw) AS raw FROM old"));
     let rest = "SELECT count(_rest) AS n FROM (SELECT * EXCLUDE (_record, _raw) FROM old)";
     assert_eq!(server.rows(rest), server.rows("SELECT count(_rest) AS n FROM old"));
 }
@@ -131,7 +133,7 @@ fn masked_and_omitted_values_do_not_come_back_through_system_columns() {
     let server = TestServer::start("");
     server.pipe(SECRETS, "append old --format lines").exit(0);
     let masks = [
-        "* REPLACE (0 AS card, 'x' AS pw, 'x' AS o, [1] AS l, CAST(old.at AS DATE) AS at), _rest, _exact, _raw",
+        "* REPLACE (0 AS card, 'x' AS pw, 'x' AS o, [1] AS l, CAST(old.at AS DATE) AS at, _rest AS _rest, _exact AS _exact, _raw AS _raw)",
         "* EXCLUDE (at) REPLACE (NULL AS card, NULL AS pw, NULL AS o, NULL AS l), _rest, _exact, _raw",
         "* EXCLUDE (at, o, l) REPLACE (substr(CAST(card AS VARCHAR), 1, 1) AS card, length(pw) AS pw), _rest, _exact, _raw",
         "* EXCLUDE (card, pw, o, l, at), _exact, _raw",
@@ -175,7 +177,7 @@ fn a_line_is_copied_from_raw_only_if_its_text_is_unchanged() {
     export(
         &server,
         "a",
-        "SELECT * REPLACE (replace(_text, '4111', 'x') AS _text), _rest, _exact, _raw FROM old ORDER BY _record",
+        "SELECT * REPLACE (replace(_text, '4111', 'x') AS _text, _rest AS _rest, _exact AS _exact, _raw AS _raw) FROM old ORDER BY _record",
     );
     assert_contains(server.run("append masked a --lenient").stderr, "not from its original record");
     assert_eq!(

@@ -47,12 +47,12 @@ impl Shape {
 
     /// Returns whether such a query would still run after a pin, but find NULL where its values were.
     pub fn silences_reader(&self, pin: &Pin, is_read: impl Fn(&str) -> bool) -> bool {
-        pin.parses_lines() && !self.pins.iter().any(Pin::parses_lines) && is_read(TEXT) && !is_read(RAW)
+        pin.parses_lines() && self.is_rewritten_by(pin) && is_read(TEXT) && !is_read(RAW)
     }
 
-    /// Returns the columns with misfits that such a query reads. One that reads `_rest` sees their values.
+    /// Returns the columns with misfits that such a query reads.
     pub fn misfits_of_reader(&self, is_read: impl Fn(&str) -> bool) -> Vec<ShapedColumn> {
-        let mut columns = if is_read(REST) { Vec::new() } else { self.columns() };
+        let mut columns = self.columns();
         columns.retain(|column| {
             column.misfits > 0 && column.name.split(['.', '[']).next().is_some_and(&is_read)
         });

@@ -78,10 +78,11 @@ pub(crate) async fn append(call: RequestContext, params: AppendParams) -> Result
         };
         let token = api.server.credentials.tokens.as_ref().and_then(|tokens| tokens.token_in(&headers));
         if let Some(EachParam(each)) = each {
-            let each = each.omitting(token.map(String::from));
+            let each = each.omitting(token.as_deref().map(str::to_owned));
             body = Box::pin(intake::unnest(&api, form, body, &mut reservation, each)).await?;
-        } else if let Some(token) = token.filter(|_| form == BodyFormat::Lines) {
-            intake::ensure_no_token(&body, &token)?;
+        }
+        if let Some(token) = token {
+            intake::ensure_no_token(form, &body, &token)?;
         }
 
         let mut append = LogAppendParams { type_no, durability, behind }

@@ -80,8 +80,10 @@ fn starts_like_form(body: &[u8]) -> bool {
 }
 
 /// Fails if the first record is the wrapper of a sender that repeats its token there.
-pub(crate) fn ensure_no_token(lines: &[u8], token: &str) -> Result<(), Problem> {
-    let Some(key) = intake::key_of_credential(lines, token) else { return Ok(()) };
+pub(crate) fn ensure_no_token(form: BodyFormat, body: &[u8], token: &str) -> Result<(), Problem> {
+    let start = if form == BodyFormat::Frames { size_of::<u32>() } else { 0 };
+    let first = body.get(start..).unwrap_or_default().trim_ascii_start();
+    let Some(key) = intake::key_of_credential(first, token) else { return Ok(()) };
     let key = String::from_utf8_lossy(key);
     Err(Problem::invalid(format!("the body has the request's token in {key}, where every reader would find it"))
         .hint("nothing was appended; remove that key, or unwrap a batch with ?each=PATH, which leaves the token out"))
