@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 from playwright.sync_api import Browser, Page, Playwright, expect, sync_playwright
 
+from own_network import loopback_alone
 from serving import Serving
 
 # Without these options, the browser contacts hosts of its maker.
@@ -20,7 +21,8 @@ def launch(playwright: Playwright) -> Browser:
 
 @pytest.fixture(scope="module")
 def browser() -> Iterator[Browser]:
-    with sync_playwright() as playwright:
+    """Gives a browser in the module's own network. Chromium aborts its requests when another test adds an interface."""
+    with loopback_alone(), sync_playwright() as playwright:
         browser = launch(playwright)
         yield browser
         browser.close()

@@ -8,6 +8,7 @@ from chunks_page import launch
 from hold import until
 from manual import examples
 from stream_daemon import Daemon, idle_daemon  # noqa: F401 - a fixture
+from streams_page import WAIT_SECONDS_MAX
 
 TOKEN = "t" * 32
 SITE = "http://127.0.0.1:8080"
@@ -30,6 +31,7 @@ def test_a_browser_that_has_signed_in_reads_without_knowing_the_token(idle: Daem
     settings = f"daemon off; master_process off; pid {place}/nginx.pid; events {{}} http {{ access_log off; {folders} {site} {SIGN_IN} }}"
     idle.commands.append(subprocess.Popen(["nginx", "-e", "stderr", "-p", place, "-c", idle.file("nginx.conf", settings.encode())]))
     until((place / "nginx.pid").exists, "nginx listens")
+    expect.set_options(timeout=WAIT_SECONDS_MAX * 1000)
     with sync_playwright() as playwright:
         page = launch(playwright).new_page()
         assert page.request.post(f"{SITE}/logs/v1/query", data="FROM app", max_redirects=0).status == 302
