@@ -5,7 +5,7 @@ import pathlib
 
 import pytest
 
-from daemons import HELD, Member, three_members  # noqa: F401 - a fixture
+from daemons import HELD, Member, by_sql, three_members  # noqa: F401 - a fixture
 from hold import until
 from spoiled_bucket import AWAY
 from stream_daemon import Daemon, idle_daemon  # noqa: F401 - a fixture
@@ -52,6 +52,8 @@ def test_records_that_the_journal_lacked_come_back_once_although_a_load_was_resu
     first.join()
     resume(first, one)
     until(lambda: first.ask("/v1/streams")["journal_behind_ms"] == 0, "the journal has the first file")
+    # A load checks its records against the table, which the server has to read from the bucket once.
+    assert by_sql(first, "SELECT count(*) AS n FROM a") == [{"n": 2}]
     first.way.fault = lambda *_: AWAY
     assert resume(first, one, two, three) == (4, 2)
     first.kill()
