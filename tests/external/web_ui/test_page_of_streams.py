@@ -137,8 +137,8 @@ def test_a_token_that_may_not_read_is_asked_for_again(idle: Daemon, browser: Bro
 
 def test_everybody_can_use_it_wide_and_narrow_and_light_and_dark(idle: Daemon, browser: Browser) -> None:
     idle.serve("--seal-after", "1ms")
-    orders = [{"id": n, "total": n % 90 + 0.5, "customer": {"city": ["Oslo", "Lyon", "Pune"][n % 3]}, "items": [{"sku": f"a-{n % 7}"}]} for n in range(1, 500)]
-    idle.post("orders", json.dumps([*orders, {"id": 500, "total": "n/a"}]).encode())
+    orders = [{"id": n, "total": n % 90 + 0.5, "customer": {"city": ["Oslo", "Lyon", "Pune"][n % 3]}, "items": [{"sku": f"a-{n % 7}"}]} for n in range(1, 5000)]
+    idle.post("orders", json.dumps([*orders, {"id": 5000, "total": "n/a"}]).encode())
     idle.post("a-long-name-" * 12, json.dumps({"a_long_key_" * 5: "a long value " * 50}).encode())
     idle.ask("/v1/streams/orders/records?consumer=billing")
     send_telemetry(idle)
