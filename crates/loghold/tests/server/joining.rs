@@ -128,7 +128,7 @@ fn backup_before_lost_chunk(policy: &str) -> TestServer {
     server.wait_sealed();
     server.seal_each("t", [4]);
     server.kill();
-    server.remove(&server.list("store/default/t/chunks")[1]);
+    server.remove(&server.chunks_in("store", "t")[1]);
     server
 }
 

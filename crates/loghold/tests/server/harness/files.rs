@@ -122,8 +122,11 @@ impl TestServer {
 
     /// Returns the numbered `manifests` or `epochs` of a table, oldest first.
     pub(crate) fn numbered(&self, table: &str, kind: &str) -> Vec<String> {
-        let dir = format!("data/store/default/{table}/{kind}");
-        let mut files = self.list(&dir);
+        self.numbered_in(&format!("data/store/default/{table}/{kind}"))
+    }
+
+    fn numbered_in(&self, dir: &str) -> Vec<String> {
+        let mut files = self.list(dir);
         files.retain(|file| file.starts_with(&format!("{dir}/0")) && file.rsplit('.').next() == Some("json"));
         files
     }
@@ -132,9 +135,15 @@ impl TestServer {
     ///
     /// A chunk that races with a new epoch is written twice, and its first directory is never committed.
     pub(crate) fn chunks(&self, table: &str) -> Vec<String> {
-        let files = [self.numbered(table, "manifests"), self.numbered(table, "epochs")].concat();
-        let metadata: String = files.iter().map(|file| self.read(file)).collect();
-        let mut chunks = self.list(&format!("data/store/default/{table}/chunks"));
+        self.chunks_in("data/store", table)
+    }
+
+    /// Like `chunks`, for a store outside the data directory.
+    pub(crate) fn chunks_in(&self, store: &str, table: &str) -> Vec<String> {
+        let files =
+            ["manifests", "epochs"].map(|kind| self.numbered_in(&format!("{store}/default/{table}/{kind}")));
+        let metadata: String = files.iter().flatten().map(|file| self.read(file)).collect();
+        let mut chunks = self.list(&format!("{store}/default/{table}/chunks"));
         chunks.retain(|chunk| metadata.contains(&format!("\"chunks/{}\"", file_name(chunk))));
         chunks.sort_by_key(|chunk| file_name(chunk).split('-').next().unwrap().parse::<u64>().unwrap());
         chunks
