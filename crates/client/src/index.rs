@@ -1,4 +1,4 @@
-//! `loghold stream index`: adds the index for searches to the chunks that were sealed without one.
+//! `loghold stream index`: adds checksums and the index for searches to the chunks that were sealed without them.
 
 use api::reports::index::IndexedChunk;
 use cli::args::settings::Settings;

@@ -282,6 +282,7 @@ mod tests {
             "crates/streams/tests/unit/simulation/",
             "crates/data-manager/tests/unit/",
             "crates/data-manager/tests/it/model",
+            "crates/loghold/tests/server/checksums.rs",
             "crates/loghold/tests/server/cron.rs",
         ];
         let tree = Tree::load(&files::root()).unwrap();

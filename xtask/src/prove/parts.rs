@@ -55,7 +55,7 @@ pub(super) const SHORT: &[Part] = &[
         minutes: 24,
         needs: &[],
         tests: Tests::Rust(
-            "not ((package(data-manager) | package(=loghold)) & kind(test)) | test(/^cron::/)",
+            "not ((package(data-manager) | package(=loghold)) & kind(test)) | test(/^(cron|checksums)::/)",
         ),
         variables: &[],
     },

@@ -22,6 +22,7 @@ const WITH_SCHEDULED_LOCKS: &[&str] = &["data-manager", "rtrans"];
 
 /// Crates that have no effects at all.
 const PURE: &[&str] = &[
+    "block-checksums",
     "intake",
     "kafka-wire",
     "ngram-filter",

@@ -31,6 +31,7 @@ const CRATES: &[Crate] = &[
     Crate { name: "kafka-wire", uses: &[], uses_in_tests: &[] },
     Crate { name: "text-fields", uses: &[], uses_in_tests: &[] },
     Crate { name: "ngram-filter", uses: &[], uses_in_tests: &[] },
+    Crate { name: "block-checksums", uses: &[], uses_in_tests: &[] },
     Crate { name: "schemas", uses: &["quantity"], uses_in_tests: &[] },
     Crate { name: "otlp", uses: &["intake"], uses_in_tests: &[] },
     Crate { name: "query-wire", uses: &[], uses_in_tests: &[] },
@@ -38,7 +39,7 @@ const CRATES: &[Crate] = &[
     Crate { name: "engine-rows", uses: &["query-wire", "quantity"], uses_in_tests: &["host"] },
     Crate {
         name: "engine",
-        uses: &["engine-rows", "host", "ngram-filter", "query-wire"],
+        uses: &["block-checksums", "engine-rows", "host", "ngram-filter", "query-wire"],
         uses_in_tests: &[],
     },
     Crate { name: "quantity", uses: &[], uses_in_tests: &[] },
@@ -48,6 +49,7 @@ const CRATES: &[Crate] = &[
     Crate {
         name: "sealer",
         uses: &[
+            "block-checksums",
             "budget",
             "chunk-store",
             "host",
@@ -117,6 +119,7 @@ const CRATES: &[Crate] = &[
             "data-manager",
             "host",
             "intake",
+            "ngram-filter",
             "quantity",
             "query-wire",
             "rtrans",

@@ -24,12 +24,9 @@ use crate::scan::cache_keys::CacheKeys;
 use crate::scan::counts::Counts;
 use crate::scan::leaf_plan::{Condition, LeafPlan};
 use crate::scan::search::search_for;
-use crate::table::{BoundsFilter, Leaf, TableSource};
+use crate::table::{BoundsFilter, FOOTER_PREFETCH_BYTES, Leaf, TableSource};
 
 type Expr = Arc<dyn PhysicalExpr>;
-
-/// How many bytes are prefetched from the end of a Parquet file to get its footer.
-const FOOTER_PREFETCH_BYTES: usize = 64 << 10;
 
 /// What the reader of a column takes besides its data.
 const COLUMN_READER_BYTES: usize = 128 << 10;

@@ -6,6 +6,7 @@
 
 mod adapter;
 mod bounds;
+mod checksums;
 mod leaves;
 mod limit_pushdown;
 mod monotonic;
@@ -41,6 +42,8 @@ use crate::ipc::ServerLink;
 use crate::semantics::Semantics;
 use crate::table::adapter::FileAdapterFactory;
 pub(crate) use crate::table::bounds::{Bounds, BoundsFilter};
+pub(crate) use crate::table::checksums::FOOTER_PREFETCH_BYTES;
+use crate::table::checksums::FileChecksums;
 pub(crate) use crate::table::leaves::{Leaf, string_literal};
 use crate::table::limit_pushdown::RecordLimit;
 pub(crate) use crate::table::limit_pushdown::RecordLimitPushdown;
@@ -119,13 +122,19 @@ impl ServerTable {
     fn source(
         &self,
         state: &dyn Session,
+        files: &[DataFile],
         condition: Option<Arc<dyn PhysicalExpr>>,
         skipped_rows: u64,
     ) -> Result<TableSource> {
         let cache =
             state.config().get_extension().ok_or_else(|| internal_datafusion_err!("no range cache"))?;
         Ok(TableSource {
-            store: Arc::new(ServerStore { link: self.link.clone(), cache, downloaded_bytes: Count::new() }),
+            store: Arc::new(ServerStore {
+                link: self.link.clone(),
+                cache,
+                files: Arc::new(FileChecksums::of(files)),
+                downloaded_bytes: Count::new(),
+            }),
             renamed: Arc::clone(&self.renamed),
             semantics: self.semantics,
             condition,
@@ -182,7 +191,7 @@ impl TableProvider for ServerTable {
             return Ok(Arc::new(EmptyExec::new(schema)));
         }
 
-        let table = Arc::new(self.source(state, condition, all_rows - rows)?);
+        let table = Arc::new(self.source(state, &files, condition, all_rows - rows)?);
         let readers = Readers(DefaultParquetFileReaderFactory::new(Arc::clone(&table.store) as _));
         let mut source = ParquetSource::new(Arc::clone(&schema))
             .with_table_parquet_options(state.default_table_options().parquet)

@@ -19,12 +19,16 @@ use object_store::{
 use query_wire::{EngineRequest, PAYLOAD_BYTES_MAX, READ_RANGES_MAX};
 
 use crate::ipc::ServerLink;
+use crate::table::checksums::FileChecksums;
 use crate::table::range_cache::{FileRange, RangeCache};
 
 pub(super) const STORE_URL: &str = "daemon://tables";
 
 /// A large range is split into several read requests to the server. This many of them may be in flight.
 const READS_IN_FLIGHT: usize = 32;
+
+/// A cached part of a range leaves room in its request for the rest of its first and last block.
+const PART_BYTES: usize = PAYLOAD_BYTES_MAX - (32 << 10);
 
 /// Two ranges are coalesced if the gap between them is at most this size. A larger gap holds other columns, and reading
 /// those costs more than another request.
@@ -35,6 +39,7 @@ const COALESCE_GAP_BYTES_MAX: u64 = 32 << 10;
 pub(crate) struct ServerStore {
     pub(crate) link: ServerLink,
     pub(super) cache: Arc<RangeCache>,
+    pub(super) files: Arc<FileChecksums>,
     /// What the server has downloaded from a bucket for the scan.
     pub(crate) downloaded_bytes: Count,
 }
@@ -44,7 +49,7 @@ fn not_supported<T>() -> Result<T> {
 }
 
 impl ServerStore {
-    /// Returns the bytes of many small ranges of the same length, one after the other.
+    /// Returns the bytes of many small ranges of the same length, one after the other. The caller must verify them.
     pub(crate) async fn read_small_ranges(&self, name: &Path, ranges: &[Range<u64>]) -> Result<Vec<u8>> {
         let range_bytes = ranges.first().map_or(1, |range| range.end - range.start);
         let fitting =
@@ -55,16 +60,18 @@ impl ServerStore {
 
     /// Like `get_ranges`, but bypasses the cache of ranges, because decoded pages have their own.
     pub(crate) async fn read_pages(&self, name: &Path, ranges: &[Range<u64>]) -> Result<Vec<Bytes>> {
-        let read = |range: Range<u64>| async move {
-            let end = range.end;
-            let part = |start: u64| {
-                let range = start..end.min(start + PAYLOAD_BYTES_MAX as u64);
-                self.request(name.to_string(), vec![range])
-            };
-            let parts = stream::iter(range.step_by(PAYLOAD_BYTES_MAX)).map(part).buffered(READS_IN_FLIGHT);
-            collect_bytes(parts, None).await
+        coalesce_ranges(ranges, |range| self.read_verified(name.as_ref(), range), COALESCE_GAP_BYTES_MAX)
+            .await
+    }
+
+    pub(super) async fn read_unverified(&self, file: &str, range: Range<u64>) -> Result<Bytes> {
+        let end = range.end;
+        let part = |start: u64| {
+            let range = start..end.min(start + PAYLOAD_BYTES_MAX as u64);
+            self.request(file.to_owned(), vec![range])
         };
-        coalesce_ranges(ranges, read, COALESCE_GAP_BYTES_MAX).await
+        let parts = stream::iter(range.step_by(PAYLOAD_BYTES_MAX)).map(part).buffered(READS_IN_FLIGHT);
+        collect_bytes(parts, None).await
     }
 
     fn read_range(&self, name: &Path, range: Range<u64>) -> BoxStream<'static, Result<Bytes>> {
@@ -73,18 +80,19 @@ impl ServerStore {
         let end = range.end;
         let read = move |start: u64| {
             let store = store.clone();
-            let key =
-                FileRange { file: name.clone(), range: start..end.min(start + PAYLOAD_BYTES_MAX as u64) };
+            let key = FileRange { file: name.clone(), range: start..end.min(start + PART_BYTES as u64) };
             async move {
+                store.checksums_of(&key.file).await?;
                 if let Some(data) = store.cache.get(&key) {
                     return Ok(data);
                 }
-                let data = store.request(key.file.clone(), vec![key.range.clone()]).await?;
+                // A slice would keep the rest of its blocks in the cache.
+                let data = Bytes::copy_from_slice(&store.read_verified(&key.file, key.range.clone()).await?);
                 store.cache.insert(key, &data);
                 Ok(data)
             }
         };
-        stream::iter(range.step_by(PAYLOAD_BYTES_MAX)).map(read).buffered(READS_IN_FLIGHT).boxed()
+        stream::iter(range.step_by(PART_BYTES)).map(read).buffered(READS_IN_FLIGHT).boxed()
     }
 
     async fn request(&self, file: String, ranges: Vec<Range<u64>>) -> Result<Bytes> {

@@ -17,7 +17,8 @@ use parquet::arrow::PARQUET_FIELD_ID_META_KEY;
 use serde::{Deserialize, Serialize};
 use versioned::{DecodeError, Format};
 
-use crate::files::parquet_file::stored_schema;
+use crate::files::checked_file::stored_schema;
+
 use crate::files::stored_shape::{self, StoredShape};
 use crate::inference::id_of;
 use crate::plan::Plan;

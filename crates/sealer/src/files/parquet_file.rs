@@ -13,7 +13,7 @@ use arrow_array::cast::AsArray;
 use arrow_array::{Array, OffsetSizeTrait, RecordBatch};
 use arrow_schema::{ArrowError, DataType, Schema, SchemaRef};
 use bytes::Bytes;
-use chunk_store::{Error, Manifest, Store};
+use chunk_store::Error;
 use parquet::arrow::arrow_reader::{ParquetRecordBatchReader, ParquetRecordBatchReaderBuilder};
 use parquet::arrow::parquet_to_arrow_schema;
 use parquet::basic::{ColumnOrder, Type};
@@ -30,8 +30,15 @@ pub(crate) use crate::files::writer::is_wide;
 use crate::files::{ngrams, pages};
 
 /// Files with these `created_by` values contain no NaN, so their min/max statistics cover all values.
-pub(crate) const CREATED_WITHOUT_NAN: [&str; 5] =
-    ["loghold sealer 3", "loghold sealer 4", CREATED_BY, "loghold sealer 6", SHAPED_CREATED_BY];
+pub(crate) const CREATED_WITHOUT_NAN: [&str; 7] = [
+    "loghold sealer 3",
+    "loghold sealer 4",
+    "loghold sealer 5",
+    "loghold sealer 6",
+    "loghold sealer 7",
+    CREATED_BY,
+    SHAPED_CREATED_BY,
+];
 /// A portion ends with the row that brings it to this many rows.
 pub(crate) const PORTION_ROWS: usize = 8 << 10;
 /// A portion also ends with the row that brings its strings and binary values to this size. Other values are small.
@@ -42,8 +49,6 @@ const READ_CELLS: usize = 1 << 20;
 const READ_ITEMS: usize = 1 << 18;
 /// The memory of a column reader, besides its pages.
 const COLUMN_READER_BYTES: usize = 4 << 10;
-/// How many bytes at the end of a file are read first to get its footer. Most footers are shorter.
-const FOOTER_READ_BYTES: u64 = 16 << 10;
 
 /// A finished Parquet file, whose bytes are `prefix` followed by `rest`.
 pub(crate) struct EncodedFile {
@@ -161,6 +166,7 @@ impl Encoder {
         let layout_error =
             || ParquetError::General("its column metadata has an unexpected format".to_owned());
         patch_for_older_readers(self.prefix.len(), &mut bytes, &metadata).ok_or_else(layout_error)?;
+        mem::take(&mut self.prefix.blocks).finish(&mut bytes).ok_or_else(layout_error)?;
         Ok(bytes)
     }
 
@@ -373,11 +379,6 @@ fn batch_rows_of_group(group: &RowGroupMetaData) -> Option<usize> {
     Some(rows_within(PORTION_BYTES, bytes).min(rows_within(READ_ITEMS, items)).max(1))
 }
 
-/// Reads the schema from the footer of a chunk's file.
-pub(crate) fn stored_schema(store: &Store, chunk: &Manifest, file: &str) -> Result<Schema, Error> {
-    schema_of(&chunk.object_name(file), &footer(store, chunk, file)?)
-}
-
 pub(crate) fn rows_of(footer: &ParquetMetaData) -> u64 {
     footer.file_metadata().num_rows().cast_unsigned()
 }
@@ -386,26 +387,6 @@ pub(crate) fn schema_of(name: &str, footer: &ParquetMetaData) -> Result<Schema, 
     let metadata = footer.file_metadata();
     let schema = parquet_to_arrow_schema(metadata.schema_descr(), metadata.key_value_metadata());
     schema.map_err(|error| read_error(name, error))
-}
-
-/// Returns the footer of a chunk's file.
-pub(crate) fn footer(store: &Store, chunk: &Manifest, file: &str) -> Result<ParquetMetaData, Error> {
-    let name = chunk.object_name(file);
-    let len = chunk.files.get(file).map_or(0, |entry| entry.bytes);
-    let mut tail_len = FOOTER_READ_BYTES.min(len);
-    loop {
-        let tail = store.place().get_part(&name, len.saturating_sub(tail_len)..len)?;
-        let tail: Bytes = tail.ok_or_else(|| Error::damaged(&name, "it is missing"))?;
-        let mut reader = ParquetMetaDataReader::new();
-        match reader.try_parse_sized(&tail, len) {
-            Err(ParquetError::NeedMoreData(needed_len))
-                if needed_len as u64 > tail_len && needed_len as u64 <= len =>
-            {
-                tail_len = needed_len as u64;
-            }
-            parsed => return parsed.and_then(|()| reader.finish()).map_err(|error| read_error(&name, error)),
-        }
-    }
 }
 
 /// Returns the error for a file that cannot be read as Parquet.

@@ -24,8 +24,8 @@ use crate::plan::TRANSID;
 
 /// The `created_by` value versions the encoding, and not the program. Change it whenever the same rows give other
 /// bytes. The n-gram filter has its own version.
-pub(super) const CREATED_BY: &str = "loghold sealer 5";
-pub(super) const SHAPED_CREATED_BY: &str = "loghold sealer 7";
+pub(super) const CREATED_BY: &str = "loghold sealer 8";
+pub(super) const SHAPED_CREATED_BY: &str = "loghold sealer 9";
 /// The number of rows in a row group and in a page. Engines skip whole groups and pages.
 const ROW_GROUP_ROWS: usize = 64 << 10;
 const PAGE_ROWS: usize = 8 << 10;

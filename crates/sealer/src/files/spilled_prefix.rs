@@ -30,6 +30,7 @@ pub(crate) struct SpilledPrefix {
     pieces: Vec<Blob>,
     blake3: Box<blake3::Hasher>,
     sha256: Context,
+    pub(super) blocks: block_checksums::Builder,
     /// The reservation for the in-memory rest of the file, if that is large.
     reservation: Option<Arc<Reservation>>,
 }
@@ -47,6 +48,7 @@ impl SpilledPrefix {
             pieces: Vec::new(),
             blake3: Box::default(),
             sha256: Context::new(&SHA256),
+            blocks: block_checksums::Builder::default(),
             reservation: None,
         }
     }
@@ -90,6 +92,7 @@ impl SpilledPrefix {
             self.pieces.push(piece);
             self.blake3.update(buffer);
             self.sha256.update(buffer);
+            self.blocks.add(buffer);
             *buffer = Vec::new();
         } else {
             self.scratch = None;

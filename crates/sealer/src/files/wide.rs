@@ -13,13 +13,14 @@ use arrow_schema::{DataType, Field, FieldRef, Schema, SchemaRef};
 use parquet::arrow::ArrowSchemaConverter;
 use parquet::arrow::arrow_writer::{ArrowColumnChunk, ArrowRowGroupWriterFactory, compute_leaves};
 use parquet::errors::ParquetError;
-use parquet::file::metadata::{KeyValue, ParquetMetaData};
 use parquet::file::properties::{WriterProperties, WriterPropertiesPtr};
 use parquet::file::writer::SerializedFileWriter;
+use parquet::schema::types::TypePtr;
 use zstd::bulk::Compressor;
 
 use crate::files::joining::join_batches;
 use crate::files::packed::PackedRows;
+use crate::files::page_checksums::append_columns;
 use crate::files::properties::{SHAPED_GROUP_ROWS, TEXT_PAGE_ROWS, properties_of_shape};
 
 /// A row group ends with the rows that bring its buffer to this size.
@@ -44,7 +45,7 @@ pub(super) const COLUMN_CHUNK_BYTES: usize = 1200;
 
 /// Writes one Parquet file of a wide table with an inferred schema.
 pub(super) struct WideWriter {
-    file: SerializedFileWriter<Vec<u8>>,
+    pub(super) file: SerializedFileWriter<Vec<u8>>,
     /// Each leaf column, wrapped in its structs and lists, and its writer properties. These are `None` until they have
     /// been chosen from a sample of the first row group.
     leaves: Vec<(FieldRef, Option<WriterPropertiesPtr>)>,
@@ -135,43 +136,20 @@ impl WideWriter {
                 }
             };
             dictionary_room = dictionary_room.saturating_sub(column.dictionary_bytes);
-            column.chunk.append_to_row_group(&mut group)?;
+            append_columns(vec![column.chunk], column.schema, &mut group)?;
         }
         group.close().map(drop)
-    }
-
-    /// Returns the number of column chunks in the finished row groups.
-    pub(super) fn column_chunks(&self) -> usize {
-        self.file.flushed_row_groups().len() * self.leaves.len()
     }
 
     /// Estimates the peak memory while the current row group is flushed, without the finished bytes.
     pub(super) fn memory_bytes(&self) -> usize {
         let dictionary_bytes = if self.compressed > 0 { DICTIONARIES_BYTES_MAX } else { 0 };
-        2 * self.bytes
-            + dictionary_bytes
-            + (self.column_chunks() + 3 * self.leaves.len()) * COLUMN_CHUNK_BYTES
+        2 * self.bytes + dictionary_bytes + 3 * self.leaves.len() * COLUMN_CHUNK_BYTES
     }
 
-    /// Estimates the size of the file. Buffered rows count with their size in memory.
-    pub(super) fn bytes_so_far(&self) -> usize {
-        self.file.bytes_written() + self.bytes
-    }
-
-    /// Writes bytes that belong to no column, and the footer's entry for them.
-    pub(super) fn append(&mut self, bytes: &[u8], entry: KeyValue) -> Result<(), ParquetError> {
-        self.file.append_key_value_metadata(entry);
-        Ok(self.file.write_all(bytes)?)
-    }
-
-    /// Returns the output buffer, which has the finished bytes that have not been taken yet.
-    pub(super) fn bytes_mut(&mut self) -> &mut Vec<u8> {
-        self.file.inner_mut()
-    }
-
-    pub(super) fn finish(&mut self) -> Result<ParquetMetaData, ParquetError> {
-        self.end_group()?;
-        self.file.finish()
+    /// Returns the size of the buffered rows in memory.
+    pub(super) fn pending_bytes(&self) -> usize {
+        self.bytes
     }
 }
 
@@ -217,6 +195,8 @@ fn sample(schema: &SchemaRef, leaf: &Field, buffered: &[PackedRows]) -> Result<R
 
 struct EncodedLeaf {
     chunk: ArrowColumnChunk,
+    /// A schema with only this column.
+    schema: TypePtr,
     /// An upper bound on the size of its dictionary.
     dictionary_bytes: usize,
 }
@@ -248,7 +228,7 @@ fn encode_leaf(
             return Ok(None);
         }
     }
-    Ok(Some(EncodedLeaf { chunk: writer.close()?, dictionary_bytes }))
+    Ok(Some(EncodedLeaf { chunk: writer.close()?, schema: columns.root_schema_ptr(), dictionary_bytes }))
 }
 
 /// The properties of a leaf enable its dictionary only by default.

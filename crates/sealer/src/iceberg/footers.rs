@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use chunk_store::{ColumnRange, Error, Manifest, SharedChunk, Store};
 
-use crate::files::parquet_file::footer;
+use crate::files::checked_file::footer;
+
 use crate::files::ranges::{column_ranges, numbered_columns};
 use crate::iceberg::dataset::Dataset;
 

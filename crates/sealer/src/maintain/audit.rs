@@ -8,8 +8,9 @@ use chunk_store::{Error, Manifest, Problem, Problems, Store, chunk_folder, inspe
 use quantity::counted;
 use ring::digest::{SHA256, digest};
 
+use crate::files::checked_file::footer;
 use crate::files::field_ids::FieldIds;
-use crate::files::parquet_file::{footer, rows_of, schema_of};
+use crate::files::parquet_file::{rows_of, schema_of};
 use crate::files::stored_shape::{StoredShape, generation, tables_of};
 
 /// How much of each file is read.

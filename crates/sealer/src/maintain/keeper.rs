@@ -19,7 +19,7 @@ use crate::files::stored_shape::{generation, is_pin_under_way};
 use crate::maintain::append_times::AppendTimes;
 use crate::maintain::expiry::{Expirer, rows_beyond};
 use crate::maintain::grace_periods::GracePeriods;
-use crate::maintain::indexing::next_without_filter;
+use crate::maintain::indexing::next_to_index;
 use crate::maintain::limits::{Limits, RETENTION_DIVISOR};
 use crate::maintain::repair_marker::RepairMarker;
 use crate::maintain::rewrite::{Exclude, RewriteOutcome, Run, are_mergeable, rows_in};
@@ -602,7 +602,7 @@ impl Keeper {
                 let what = "a pin is being applied, which indexes the rows too".to_owned();
                 return Err(Error::Store { what, is_transient: true });
             }
-            let Some(chunk) = next_without_filter(&self.chain, after)? else { return Ok(None) };
+            let Some(chunk) = next_to_index(&self.chain, after)? else { return Ok(None) };
             self.ensure_budget_for(&chunk)?;
 
             let chunks = vec![chunk];

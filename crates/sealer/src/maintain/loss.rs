@@ -7,8 +7,9 @@
 use chunk_store::{Error, Manifest, ManifestChain, Origin, Salvage, Store};
 use host::Clock;
 
+use crate::files::checked_file::footer;
 use crate::files::field_ids::FieldIds;
-use crate::files::parquet_file::footer;
+
 use crate::files::stored_shape::{StoredShape, is_torn};
 use crate::iceberg::published::Publisher;
 use crate::seal::publishing::RACES_MAX;

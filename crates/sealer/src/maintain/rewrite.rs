@@ -124,7 +124,7 @@ impl Run {
         for chunk in chunks {
             let mut chunk_columns = Columns::new();
             for name in chunk.files.keys() {
-                let schema = parquet_file::stored_schema(chain.store(), &chunk, name);
+                let schema = crate::files::checked_file::stored_schema(chain.store(), &chunk, name);
                 let schema = schema.map_err(|error| unless_removed(chain, error))?;
                 field_ids.ensure_listed(chain.store(), &chunk, name, &schema)?;
                 // Drop the field ids: older files have none, and the new file gets its own.
@@ -214,7 +214,11 @@ impl Run {
     /// Returns the number of rows in the run, according to the Parquet footers.
     fn rows_in_files(&self, chain: &ManifestChain) -> Result<u64, Error> {
         let files = self.chunks.iter().flat_map(|chunk| tables_of(chunk).map(move |file| (chunk, file)));
-        files.map(|(chunk, file)| Ok(rows_of(&parquet_file::footer(chain.store(), chunk, file)?))).sum()
+        files
+            .map(|(chunk, file)| {
+                Ok(rows_of(&crate::files::checked_file::footer(chain.store(), chunk, file)?))
+            })
+            .sum()
     }
 
     /// Encodes the rows of a table with an inferred schema. Columns are matched by field id, and twins (the hidden

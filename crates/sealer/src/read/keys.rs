@@ -21,7 +21,8 @@ use parquet::file::reader::{ChunkReader, Length};
 use parquet::file::statistics::Statistics;
 use rtrans::TransId;
 
-use crate::files::parquet_file::{batch_rows, footer, pages_bytes, read_error};
+use crate::files::checked_file::CheckedFile;
+use crate::files::parquet_file::{batch_rows, pages_bytes, read_error};
 use crate::files::scratch::Scratch;
 use crate::files::work::{Job, Work};
 use crate::iceberg::dataset::Dataset;
@@ -82,12 +83,9 @@ impl Dataset {
         };
 
         for chunk in self.chunks.iter().filter(|chunk| overlaps(chunk)) {
-            let name = chunk.object_name(file);
-            let read = |range| {
-                store.place().get_part(&name, range)?.ok_or_else(|| Error::damaged(&name, "it is missing"))
-            };
             scratch.work(Job::Peek, |work| {
-                scan_file(work, &name, footer(store, chunk, file)?, key_json, &read, &mut visit_once)
+                let (stored, footer) = CheckedFile::open(store, chunk, file)?;
+                scan_file(work, &stored.name, footer, key_json, &|range| stored.read(range), &mut visit_once)
             })?;
         }
 

@@ -19,8 +19,9 @@ use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData, ParquetMetaD
 use parquet::file::reader::{ChunkReader, Length};
 use serde_json::Value;
 
+use crate::files::checked_file::CheckedFile;
 use crate::files::pages;
-use crate::files::parquet_file::{batch_rows, footer, pages_bytes, read_error};
+use crate::files::parquet_file::{batch_rows, pages_bytes, read_error};
 use crate::files::scratch::Scratch;
 use crate::files::work::{Job, Work};
 use crate::iceberg::dataset::Dataset;
@@ -94,11 +95,9 @@ impl Dataset {
                     Ok(FileSlice { offset: 0, bytes: bytes.clone() })
                 })?
             } else if let Some(chunk) = chunks.next() {
-                let name = chunk.object_name(file);
-                last_rows(work, &name, footer(store, chunk, file)?, &schema, missing_rows, |range| {
-                    let bytes = store.place().get_part(&name, range.clone())?;
-                    let bytes = bytes.ok_or_else(|| Error::damaged(&name, "it is missing"))?;
-                    Ok(FileSlice { offset: range.start, bytes })
+                let (stored, footer) = CheckedFile::open(store, chunk, file)?;
+                last_rows(work, &stored.name, footer, &schema, missing_rows, |range| {
+                    Ok(FileSlice { offset: range.start, bytes: stored.read(range)? })
                 })?
             } else {
                 break;

@@ -9,6 +9,7 @@ use arrow_array::{
 };
 use arrow_schema::Field;
 use arrow_select::concat::concat_batches;
+use block_checksums::Checksums;
 use chunk_store::FileKind;
 use host::sim::{Random, SimDisk};
 use parquet::arrow::{ArrowWriter, PARQUET_FIELD_ID_META_KEY};
@@ -241,5 +242,44 @@ fn long_texts_and_lists_are_read_in_small_batches_though_their_file_is_tiny() {
             assert!(bytes < PORTION_BYTES + PORTION_BYTES / 8, "{bytes} bytes of {}", rows.schema());
         }
         assert_eq!(concat_batches(&rows.schema(), &batches).unwrap().columns(), rows.columns());
+    }
+}
+
+#[test]
+fn each_page_has_a_checksum_and_the_block_checksums_miss_no_flipped_bit() {
+    let intact = file(&[rows(9_000)]);
+    let len = intact.len() as u64;
+    let verify = |bytes: &Bytes, range: Range<u64>| {
+        let place = Checksums::locate(bytes, len)?;
+        let part = |range: Range<u64>| {
+            bytes.slice(usize::try_from(range.start).unwrap()..usize::try_from(range.end).unwrap())
+        };
+        let checksums = Checksums::parse(&part(place.clone()), place.end, len)?;
+        checksums
+            .map(|checksums| checksums.verified(&range, &part(checksums.blocks_around(&range))))
+            .transpose()
+    };
+    assert_eq!(verify(&intact, 0..len), Ok(Some(intact.clone())));
+    let table_end = Checksums::locate(&intact, len).unwrap().end;
+    let flip = |at: u64, bit: u64| {
+        let mut bytes = intact.to_vec();
+        bytes[usize::try_from(at).unwrap()] ^= 1 << bit;
+        Bytes::from(bytes)
+    };
+
+    // A flip in the magic number hides the table, and changes nothing else.
+    let mut random = Random::new(1);
+    for at in (0..1000).map(|_| random.below(len)).filter(|at| !(table_end - 8..table_end).contains(at)) {
+        assert!(verify(&flip(at, at % 8), 0..len).is_err(), "byte {at}");
+    }
+
+    for column in columns(&metadata(&intact)) {
+        let (start, bytes) = column.byte_range();
+        for end in
+            [column.data_page_offset().cast_unsigned(), start + bytes].into_iter().filter(|end| *end > start)
+        {
+            let error = reader("t", flip(end - 1, 0)).unwrap().find_map(Result::err).unwrap();
+            assert!(error.to_string().contains("CRC"), "{error}");
+        }
     }
 }
