@@ -13,6 +13,7 @@
 //! | `builder` | makes the filter of a file |
 //! | `search` | turns conditions on strings into n-grams |
 //! | `probe` | finds the rows that may match, with few small reads |
+//! | `word` | a search for a whole word, which finds nothing that the filter rules out |
 
 mod builder;
 mod case;
@@ -21,9 +22,11 @@ mod grams;
 mod layout;
 mod probe;
 mod search;
+mod word;
 
 pub use builder::Builder;
 pub use case::Case;
 pub use layout::{FOOTER_KEY, Layout};
 pub use probe::{DamagedError, Probe};
 pub use search::{Search, like_literals};
+pub use word::Word;

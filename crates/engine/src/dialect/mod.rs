@@ -20,6 +20,7 @@ mod comparisons;
 mod duckdb_operators;
 mod expr_planner;
 mod frames;
+pub(crate) mod has_word;
 mod joins;
 mod json_path;
 mod keys;
@@ -109,6 +110,7 @@ fn functions() -> Vec<Arc<ScalarUDF>> {
         .chain(json_path::functions())
         .chain(regexes::functions())
         .chain(strings::functions())
+        .chain([has_word::function()])
         .map(Arc::new)
         .collect()
 }

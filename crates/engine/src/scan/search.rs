@@ -10,8 +10,9 @@ use datafusion::logical_expr::Operator;
 use datafusion::physical_expr::expressions::{BinaryExpr, CaseExpr, CastExpr, InListExpr, LikeExpr};
 use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use engine_rows::is_string;
-use ngram_filter::{Case, Search, like_literals};
+use ngram_filter::{Case, Search, Word, like_literals};
 
+use crate::dialect::has_word::may_be_number;
 use crate::scan::json_text::JsonText;
 use crate::table::{Leaf, string_literal};
 
@@ -50,6 +51,15 @@ pub(super) fn search_for(condition: &Expr, schema: &Schema) -> Search {
 
     match call_of(condition) {
         Some(("contains" | "starts_with" | "ends_with", [text, value])) => containing(text, value),
+        Some(("has_word", [value, columns @ ..])) if let Some(value) = string_literal(value) => {
+            let is_indexed = |column: &Expr| {
+                Leaf::of(column, schema)
+                    .is_some_and(|leaf| !may_be_number(value) || !has_numbers(&leaf.data_type))
+            };
+            Word::new(value)
+                .filter(|_| columns.iter().all(is_indexed))
+                .map_or(Search::Unknown, |word| word.search())
+        }
         Some(("array_has", [list, value])) if is_stored_list_of_strings(list, schema) => {
             string_literal(value)
                 .map_or(Search::Unknown, |value| Search::containing([value], Case::Sensitive))
@@ -128,6 +138,14 @@ fn is_stored_text(expr: &Expr, schema: &Schema) -> bool {
             Leaf::of(bytes, schema).is_some_and(|it| it.data_type == DataType::Binary)
         }
         _ => false,
+    }
+}
+
+fn has_numbers(data_type: &DataType) -> bool {
+    match data_type {
+        DataType::List(item) => has_numbers(item.data_type()),
+        DataType::Struct(fields) => fields.iter().any(|field| has_numbers(field.data_type())),
+        other => other.is_numeric() || *other == DataType::Date32,
     }
 }
 

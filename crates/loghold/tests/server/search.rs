@@ -147,6 +147,19 @@ fn the_filter_follows_its_rows_through_an_erasure_a_pin_a_restore_and_a_failover
 }
 
 #[test]
+fn a_search_for_a_word_uses_the_filter_unless_a_number_could_match() {
+    let server = TestServer::start(SEAL_AT_ONCE);
+    seal_file(&server, &[json!({"message": r#"{"to":"Ann\u0040example.com"}"#, "noise": 1_234_567_890})]);
+    let last = json!([FILE_ROWS + 1]);
+    assert_eq!(search(&server, "has_word('ann@example.com', message, noise, _raw)"), (last.clone(), 0));
+    assert_eq!(
+        search(&server, "has_word('nobody@nowhere.org', message, noise, _raw)"),
+        (json!([]), FILE_ROWS + 1)
+    );
+    assert_eq!(search(&server, "has_word('1234567890', message, noise)"), (last, 0));
+}
+
+#[test]
 fn a_stored_filter_is_read_and_a_damaged_one_means_a_scan() {
     let mut server = TestServer::from_fixture("ngrams-1");
     server.restart("--take-over");
