@@ -31,8 +31,7 @@ pub(crate) fn run(arguments: &EraseArguments, settings: &Settings) -> CommandRes
     // A failover or rollback can reassign record ids. So that the server detects this, erasure requests carry the log
     // position (a `Place`) as of which their ids are valid: `before`, read before the ids are selected, for the dry
     // runs, and `as_of`, which the dry runs return, for the real erasure.
-    let before =
-        current_thread_runtime()?.block_on(dry_run_erasure(&connect()?, name, &[], None))?.as_of_position();
+    let before = current_thread_runtime()?.block_on(last_place(&connect()?, name))?;
     let records = match condition {
         Some(condition) => {
             current_thread_runtime()?.block_on(erase_selection::by_condition(&connect()?, name, condition))?
@@ -63,25 +62,29 @@ pub(crate) fn run(arguments: &EraseArguments, settings: &Settings) -> CommandRes
         if condition.is_some() { confirm(&action) } else { confirm_after_input(&action) }?;
     }
 
-    current_thread_runtime()?.block_on(erase(&connect()?, name, &records, as_of, settings))
+    let report = current_thread_runtime()?.block_on(erase(&connect()?, name, &records, as_of))?;
+    print_report(name, &records, &report, settings)
 }
 
-/// Validates the record ids to erase with dry runs, and warns about side effects on the log. Returns the log position
+/// Returns the position as of which the ids are valid that are selected next.
+pub(crate) async fn last_place(client: &ApiClient, name: &str) -> CommandResult<Option<Place>> {
+    Ok(dry_run_erasure(client, name, &[], None).await?.as_of_position())
+}
+
+/// Validates the record ids to erase with dry runs. Returns the log position
 /// as of which the ids are valid.
-async fn validate_ids(
+pub(crate) async fn validate_ids(
     client: &ApiClient,
     name: &str,
     records: &RecordSet,
     before: Option<Place>,
 ) -> CommandResult<Option<Place>> {
     let mut as_of = before;
-    let mut others_leaving = 0;
     let mut keys_reverted = 0;
     let mut are_keys_checked = true;
-    for (index, batch) in records.batches(ERASED_MAX).enumerate() {
+    for batch in records.batches(ERASED_MAX) {
         let response = dry_run_erasure(client, name, &batch, before).await?;
         as_of = response.as_of_position().or(before);
-        others_leaving = response.others_leaving_log.unwrap_or(0).saturating_sub((index * ERASED_MAX) as u64);
         keys_reverted += response.keys_reverted.unwrap_or(0);
         are_keys_checked &= response.keys_reverted.is_some();
     }
@@ -116,13 +119,6 @@ async fn validate_ids(
     if !are_keys_checked {
         client.notes.note("the server could not check whether an older record of a key becomes the latest");
     }
-    if others_leaving > 0 {
-        let others = counted(others_leaving, "other record");
-        client.notes.note(&format!(
-            "the log deletes whole files, so new consumers will also miss {others}. The table keeps all \
-             other rows"
-        ));
-    }
     Ok(as_of)
 }
 
@@ -156,13 +152,12 @@ async fn dry_run_erasure(
 }
 
 /// Erases the records batch by batch, and stops at the first batch that fails.
-async fn erase(
+pub(crate) async fn erase(
     client: &ApiClient,
     name: &str,
     records: &RecordSet,
     as_of: Option<Place>,
-    settings: &Settings,
-) -> CommandResult<Exit> {
+) -> CommandResult<WithJson<ErasingReport>> {
     let mut batches = records.batches(ERASED_MAX);
     let mut report = erase_batch(client, name, &batches.next().unwrap_or_default(), as_of).await?;
     for batch in batches {
@@ -182,7 +177,7 @@ async fn erase(
         })?;
     }
     note_widened_columns(client, name, records).await;
-    print_report(name, records, &report, settings)
+    Ok(report)
 }
 
 /// Names the columns whose type an erased record has decided. Later rows may need that type too, so it stays.

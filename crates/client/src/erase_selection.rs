@@ -296,7 +296,7 @@ pub(crate) fn from_stdin() -> CommandResult<RecordSet> {
     set.extend(&records).and_then(|()| set.finish()).map_err(|error| condition_error(too_scattered(error)))
 }
 
-fn too_scattered(TooScattered(first_excess): TooScattered) -> CommandError {
+pub(crate) fn too_scattered(TooScattered(first_excess): TooScattered) -> CommandError {
     CommandError::usage(format!("the selected rows form more than {RUNS_MAX} separate ranges of records"))
         .hint(format!(
             "add `AND _record < {first_excess}`, and continue when `loghold stream show` lists no erasure"

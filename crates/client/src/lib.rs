@@ -10,6 +10,7 @@ mod drop_column;
 mod erase;
 mod erase_ambiguity;
 mod erase_selection;
+pub mod everywhere;
 mod follow;
 mod index;
 mod latest;

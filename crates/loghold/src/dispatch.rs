@@ -53,6 +53,7 @@ pub(crate) fn run(arguments: Arguments) -> CommandResult<ExitCode> {
         Command::Tail(arguments) => client::tail::run(&arguments, &settings),
         Command::Streams(server) => client::list::run(&server, &settings),
         Command::Stream(command) => client::run(&command, &settings),
+        Command::Erase(arguments) => client::everywhere::run(&arguments, &settings),
         Command::Alert(command) => client::alert::run(&command, &settings),
         Command::View(command) => client::view::run(&command, &settings),
         Command::Backup(arguments) => backup::run(&arguments, &settings),

@@ -97,7 +97,8 @@ pub use iceberg::published::{
 };
 pub use iceberg::table::{IcebergManifests, IcebergTable};
 pub use inference::{
-    Declared, DropEffect, Drops, DryRun, Kind, PastDrop, Pin, RecordCells, Shape, ShapedColumn, WholeRecord,
+    Declared, DropEffect, Drops, DryRun, Kind, PastDrop, Pin, Purge, RecordCells, Shape, ShapedColumn,
+    WholeRecord,
 };
 pub use maintain::audit::{Audit, Depth, audit};
 pub use maintain::compact::{Compacted, compact};

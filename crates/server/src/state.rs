@@ -263,6 +263,7 @@ impl ServerState {
                 }
             }),
             postgres: addresses.and_then(|ports| ports.postgres).map(|address| address.to_string()),
+            is_partial: false,
             needs_key: current.config.needs_key(),
             warnings: current.config.warnings(),
             waits_for_bucket: streams.acks_from_bucket(),

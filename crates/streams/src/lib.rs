@@ -83,6 +83,7 @@ pub use panic_guard::catch_panic;
 pub use registry::Streams;
 pub use stream::declaring::{DeclaredColumn, FoundColumns, LookUpColumns};
 pub use stream::deletion::erasure::{ERASED_MAX, ErasureProgress};
+pub use stream::reading::RecordReader;
 pub use stream::recovery::loss::Losses;
 pub use stream::schema_health::SchemaProblem;
 pub use stream::settings::Confirmation;
@@ -94,7 +95,7 @@ pub use stream::topics::topic::{Topic, Visit};
 pub use stream::{NamedStream, SingleLogConfig, Stream};
 pub use task::{Task, blocking};
 pub use write::consumers::{
-    Commit, CommitGroup, Committed, CreateConsumer, RemoveConsumer, RemoveGroup, StoreMembers,
+    Commit, CommitGroup, Committed, CreateConsumer, RemoveConsumer, RemoveGroup, SetOwner, StoreMembers,
 };
 pub use write::declare::{DeclareColumns, DeclareSchema, WidenColumn};
 pub use write::definitions::EditDefinitions;

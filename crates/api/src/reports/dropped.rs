@@ -20,7 +20,7 @@ pub struct DropReport {
     /// The stream's log retention (`keep`). The log retains the values that long, and until all consumers have read
     /// them.
     pub log_keeps: String,
-    /// Whether the present records are removed from the log as soon as all consumers have read them.
+    /// Whether new records lose the field, and the present ones leave the log as soon as all consumers have read them.
     #[serde(default)]
     pub purges_log: bool,
     /// The maximum time until the table's replaced files are deleted.
@@ -39,14 +39,13 @@ impl DropReport {
     pub fn log_line(&self) -> String {
         let keep = &self.log_keeps;
         if self.purges_log {
-            return format!(
-                "its present records are removed once all consumers have read them, which `loghold stream show` \
-                 reports; future records have the values until log retention deletes them (keep={keep})"
-            );
+            return "its present records are removed once all consumers have read them, which `loghold stream show` \
+                    reports; new records lose the field, or are rejected if they cannot be edited"
+                .to_owned();
         }
         format!(
             "consumers still receive the values, including future ones, until log retention deletes the \
-             records (keep={keep}); --purge-log removes the present records and their bytes"
+             records (keep={keep}); --purge-log removes the present records, and the field from new ones"
         )
     }
 

@@ -8,11 +8,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use streams::ErasureProgress;
 
-const BEYOND_REACH: [&str; 3] = [
+/// The copies that no server can delete.
+pub const BEYOND_REACH: [&str; 2] = [
     "backups, old versions in the bucket, logs in set-aside/, replicas of the log and their servers, and what readers \
      have stored",
     "local chunk stores and other servers, which delete their copies automatically, but only while running",
-    "the names of columns that these records created",
 ];
 
 pub const REVERTED_KEYS_HINT: &str =
@@ -39,10 +39,6 @@ pub struct ErasingReport {
     pub log_waits_for: Option<String>,
     /// Whether the log keeps them, because the stream has the cleanup-policy compact.
     pub is_log_kept: bool,
-    /// The number of other records that are deleted from the log with these, because it deletes whole files. Their rows
-    /// remain.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub others_leaving_log: Option<u64>,
     /// The number of keys that would revert to an older value. Counted only in a dry run, and if the table is readable.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keys_reverted: Option<u64>,
@@ -117,12 +113,15 @@ impl From<ErasureProgress> for ErasingReport {
             in_log,
             log_waits_for,
             is_log_kept,
-            others_leaving_log: None,
             keys_reverted: None,
             as_of: None,
             opened_ms,
             failure,
-            beyond_reach: BEYOND_REACH.map(str::to_owned).into(),
+            beyond_reach: BEYOND_REACH
+                .into_iter()
+                .chain(["the names of columns that these records created"])
+                .map(str::to_owned)
+                .collect(),
         }
     }
 }

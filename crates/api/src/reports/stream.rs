@@ -26,6 +26,9 @@ pub struct StreamReport {
     pub columns: Vec<ColumnReport>,
     /// The table's pins (type overrides).
     pub pins: Vec<PinReport>,
+    /// The last record whose row may lack the value of a dropped column. Omitted if no column was ever dropped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dropped_upto: Option<u64>,
     /// The types that producers have declared. They may widen, and `auto` is left to the first value.
     pub guesses: Vec<PinReport>,
     /// Notes about records and keys that have no column, and about rejected appends.

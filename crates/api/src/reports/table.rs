@@ -34,6 +34,9 @@ pub struct StreamsReport {
     #[serde(default)]
     pub warnings: Vec<String>,
     pub streams: Vec<StreamRow>,
+    /// Whether the token may read only some streams. Omitted if false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_partial: bool,
     /// The views. Omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub views: Vec<crate::reports::views::ViewReport>,

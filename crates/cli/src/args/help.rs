@@ -32,8 +32,8 @@ const WITH_DATA_DIR: [&str; 15] = [
 const WITH_STORE: [&str; 8] = ["backup", "seal", "read", "find", "store", "fleet", "serve", "config"];
 
 /// Commands that send HTTP requests to a server.
-const WITH_SERVER: [&str; 10] =
-    ["append", "query", "sql", "tail", "streams", "stream", "view", "alert", "status", "top"];
+const WITH_SERVER: [&str; 11] =
+    ["append", "query", "sql", "tail", "streams", "stream", "erase", "view", "alert", "status", "top"];
 
 /// Commands that print no results, so that `--output` has no effect.
 const WITHOUT_RESULTS: [&str; 5] = ["with", "sql-init", "debug", "completions", "man"];
@@ -47,7 +47,7 @@ const PARAMETERS_HEADING: &str = "Log parameters (fixed at creation)";
 /// The command groups of the top-level help, each with its heading.
 const COMMAND_GROUPS: [(&str, &[&str]); 3] = [
     ("Common commands", &["serve", "append", "query", "tail", "streams", "status"]),
-    ("Administration", &["stream", "view", "alert", "sql", "backup", "top", "config", "store"]),
+    ("Administration", &["stream", "erase", "view", "alert", "sql", "backup", "top", "config", "store"]),
     ("Documentation and diagnostics", &["man", "completions", "debug"]),
 ];
 

@@ -169,6 +169,9 @@ pub enum Command {
     /// Manage a stream: schema, retention, erasure, repair and removal
     #[command(subcommand, arg_required_else_help = true)]
     Stream(stream::StreamCommand),
+    /// Find a person's value in all streams, and erase every record that has it
+    #[command(after_help = stream::ERASE_EVERYWHERE_HELP)]
+    Erase(stream::EraseEverywhereArguments),
     /// Manage views: stored queries, such as the current rows of change events
     #[command(subcommand, arg_required_else_help = true)]
     View(view::ViewCommand),

@@ -118,7 +118,7 @@ with -o json, jsonl or raw.
 
 The command exits once the rows are gone from the table, and reports which deletions are still pending. \
 Replaced files are deleted after the grace period. Consumers skip the records immediately. The log deletes \
-them, together with all earlier records, once its consumers have read past them. `loghold stream show` \
+their bytes once its named consumers have read past them, and keeps all other records. `loghold stream show` \
 reports the progress.
 
 Before you retry an erasure after a failover or a restore, run the query again: the _record numbers of lost \
@@ -126,6 +126,16 @@ records are reused.
 
 Example:
   loghold stream erase orders --where \"email = 'a@example.com'\"";
+
+pub(super) const ERASE_EVERYWHERE_HELP: &str = "\
+The value matches whole values and whole words, in any case: ann@example.com spares joann@example.com. The \
+receipt does not contain it.
+
+The exit code is 0 if a second search finds nothing, and the server will delete the replaced files by itself. \
+It is 4 if something is left, which the receipt names. To erase by a condition, use `loghold stream erase`.
+
+Example:
+  loghold erase --everywhere ann@example.com";
 
 const SET_HELP: &str = "\
 Settings:
@@ -392,7 +402,7 @@ pub enum StreamCommand {
         #[arg(help = "The field's path in a record, such as password or items[].price")]
         #[arg(value_name = "PATH")]
         column: String,
-        /// Also remove all present records from the log, once its consumers have read them
+        /// Also remove the field from new records, and all present records from the log once its consumers have read them
         #[arg(long)]
         purge_log: bool,
         /// Skip the confirmation prompt
@@ -429,7 +439,7 @@ pub enum StreamCommand {
         #[command(flatten)]
         server: ServerArguments,
     },
-    /// Add the index for text searches to the rows that a version before 0.1.6 has sealed; can be interrupted and repeated
+    /// Add checksums and the index for text searches to the files of earlier versions; can be interrupted and repeated
     Index {
         #[command(flatten)]
         stream: NamedStream,
@@ -473,6 +483,21 @@ pub struct EraseArguments {
     #[arg(long = "where", value_name = "CONDITION", allow_hyphen_values = true)]
     pub condition: Option<String>,
     /// Show the number of matching rows and a sample, without erasing anything
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Skip the confirmation prompt
+    #[arg(short, long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub server: ServerArguments,
+}
+
+#[derive(Debug, Args)]
+pub struct EraseEverywhereArguments {
+    /// The value, such as an email address; - reads it from stdin
+    #[arg(long = "everywhere", value_name = "VALUE", allow_hyphen_values = true)]
+    pub value: String,
+    /// Show the matches by stream and column, without erasing anything
     #[arg(long)]
     pub dry_run: bool,
     /// Skip the confirmation prompt

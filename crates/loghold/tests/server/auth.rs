@@ -211,6 +211,42 @@ fn a_rejected_catalog_login_has_an_oauth_error_body() {
     assert!(error["error_description"].is_string());
 }
 
+#[test]
+fn a_consumer_and_a_group_belong_to_the_name_of_their_token() {
+    let tokens = format!(
+        "{ADMIN}\n{READER} name=billing read\n{WRITER} name=analyst read\nthe-rotated-token name=billing read\n"
+    );
+    let mut server = with_tokens(&tokens);
+    server.post("t", LINES).token(ADMIN).expect(201);
+    let commit = |server: &TestServer, token: &str, consumer: &str| {
+        server.request("PUT", &format!("/v1/streams/t/consumers/{consumer}?position=1")).token(token).send()
+    };
+    let commit_group =
+        |server: &TestServer, token: &str| server.kafka().with_token(token).try_commit("g", &[(0, 1)], "");
+    server.get("/v1/streams/t/records?consumer=mine").token(READER).expect(200);
+    // An administrator's reset claims nothing.
+    assert_eq!([ADMIN, READER, ADMIN].map(|token| commit_group(&server, token)[0]), [0; 3]);
+
+    server.run("backup data copy");
+    server.restore("copy");
+    server.restart("--http-token tokens");
+    server.get("/v1/streams/t/records?consumer=mine").token(WRITER).expect(403);
+    assert_eq!(commit_group(&server, WRITER), [30]);
+    assert_eq!(commit(&server, WRITER, "kafka.g").status, 403);
+    assert_eq!(
+        [ADMIN, "the-rotated-token", READER].map(|token| commit(&server, token, "mine").status),
+        [200; 3]
+    );
+
+    let refusal = commit(&server, WRITER, "mine").detail();
+    let (_, route) = refusal.split_once("DELETE ").unwrap();
+    server.request("DELETE", route).token(WRITER).expect(403);
+    server.request("DELETE", route).token(ADMIN).expect(200);
+    assert_eq!([WRITER, READER].map(|token| commit(&server, token, "mine").status), [200, 403]);
+    server.request("DELETE", "/v1/streams/t/consumers/mine").token(ADMIN).expect(200);
+    assert_eq!(commit(&server, READER, "mine").status, 200);
+}
+
 fn with_tokens(tokens: &str) -> TestServer {
     let mut server = TestServer::stopped();
     server.write("tokens", tokens);

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use crate::harness::kafka::batch;
 use crate::harness::{SEAL_AT_ONCE, SECRET, SHORT_GRACE, TestServer, assert_contains, pluck, wait_until};
 use crate::parsing::rebuilt;
 
@@ -201,4 +202,66 @@ fn a_drop_and_its_preview_name_the_columns_that_look_like_copies() {
     assert_contains(server.fail(2, "stream drop-column t after.code"), copies);
     assert_contains(server.run("stream drop-column t after.code --yes").stdout, copies);
     assert_contains(server.run("stream drop-column t after --yes").stdout, "its own drop: before\n");
+}
+
+#[test]
+fn a_purged_field_stays_out_of_the_log_until_its_drop_ends() {
+    let mut server = TestServer::start(SHORT_GRACE);
+    let mut kafka = server.kafka();
+    kafka.create_topic(2, "delete");
+    server.append("t", with_secret(1));
+    server.run("stream drop-column t user.e-mail --purge-log --yes");
+    // Neither a repeated drop nor a restore ends the purge.
+    server.run("stream drop-column t user.e-mail --yes");
+    server.run("backup data copy");
+    server.restore("copy");
+    server.restart(SHORT_GRACE);
+
+    let mut kafka = server.kafka();
+    server.append("t", format!("{}\n{{\"n\": 3}}\n", with_secret(2)));
+    kafka.produce(&[(1, batch([with_secret(4), "a line".to_owned()], 1))]);
+    let truncated = with_secret(5).replace("}}", "");
+    for value in [truncated.clone(), format!("{{}} {}", with_secret(5)), format!("\x01\x02\x03{SECRET}")] {
+        assert!(kafka.try_produce(&[(1, batch([&value], 1))])[0].is_err(), "{value}");
+    }
+    let stripped = |n: u64| json!({"n": n, "user": {"city": "Oslo"}}).to_string().into_bytes();
+    wait_until("no file has the value", || server.files_with_secret("data").is_empty());
+    assert_eq!(server.records("t"), [stripped(2), br#"{"n": 3}"#.to_vec(), stripped(4), b"a line".to_vec()]);
+    assert_eq!(kafka.read(1, 0), [(0, stripped(4)), (1, b"a line".to_vec())]);
+
+    server.run("stream pin t user.e-mail auto");
+    server.run("stream drop-column t user.e-mail --yes");
+    server.append("t", with_secret(6));
+    assert_eq!(server.records("t").pop(), Some(with_secret(6).into_bytes()));
+}
+
+#[test]
+fn a_purged_field_leaves_a_parsed_line_and_a_line_that_does_not_match_is_rejected() {
+    let server = TestServer::start(SEAL_AT_ONCE);
+    let line =
+        |address: &str| format!("{address} - - [10/Oct/2026:13:55:36 +0000] \"GET / HTTP/1.1\" 200 12");
+    server.pipe(line("10.1.1.1"), "append s --parse").exit(0);
+    let address =
+        paths(&server, "s").as_array().unwrap().iter().find(|path| *path != "_text").unwrap().clone();
+    server.run(&format!("stream drop-column s {address} --purge-log --yes"));
+    server.pipe(line("10.2.2.2"), "append s").exit(0);
+    assert_eq!(server.records("s").pop(), Some(line("-").into_bytes()));
+    let refused = server.pipe("10.3.3.3 - - [10/Oc", "append s").exit_with_any(&[1, 2]);
+    assert_contains(refused.stderr, "does not match the pin");
+}
+
+#[test]
+fn a_purge_waits_for_a_group_and_copies_no_record_to_the_store() {
+    let server = TestServer::start(SHORT_GRACE);
+    let mut kafka = server.kafka();
+    kafka.create_topic(1, "delete");
+    server.append("t", format!("{}\n{}\n", with_secret(1), with_secret(2)));
+    kafka.commit("g", &[(0, 1)], "");
+    server.run("stream drop-column t user.e-mail --purge-log --yes");
+    server.append_numbers("t", [3]);
+    wait_until("the purge waits", || server.show("t")["erasing"]["log_waits_for"] == "kafka.g");
+    assert!(!server.exists("data/store/default/t/bases"));
+    kafka.commit("g", &[(0, 2)], "");
+    wait_until("no file has the value", || server.files_with_secret("data").is_empty());
+    assert_eq!(kafka.numbers(0, 2), [(2, 3)]);
 }

@@ -298,7 +298,8 @@ fn an_erasure_is_refused_if_an_older_row_of_a_key_becomes_current_even_if_only_t
     server.seal_each("t", [1]);
     produce_keys(&server, "aabcCdDz");
     server.erase("t", 9);
-    wait_until("the log is trimmed", || server.record_ids("t") == json!([]));
+    server.trim("t", 10);
+    assert_eq!(server.record_ids("t"), json!([]));
     server.restart("--seal-after 1h");
     produce_keys(&server, "bdz");
     assert_contains(

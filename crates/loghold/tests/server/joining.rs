@@ -68,7 +68,8 @@ fn an_erased_last_record_of_a_partition_holds_back_no_trim_and_moves_no_commit()
     kafka.send(1, [3]);
     kafka.commit("g", &[(0, 1), (1, 1)], "");
     server.erase("t", 2);
-    wait_until("the log is trimmed", || kafka.list_offsets(&[(0, EARLIEST)]) == [2]);
+    server.trim("t", 4);
+    assert_eq!(kafka.list_offsets(&[(0, EARLIEST)]), [2]);
     kafka.commit("g", &[(0, 1)], "");
     server.restart(SEAL_AT_ONCE);
     let mut kafka = server.kafka();

@@ -378,7 +378,7 @@ fn a_restore_after_an_accepted_loss_sets_no_erased_record_aside() {
     server.wait_sealed();
     server.seal_each("t", [5]);
     server.erase("t", 2);
-    wait_until("the log is trimmed", || server.record_ids("t") == json!([]));
+    server.trim("t", 6);
     let chunks = server.chunks_in("store", "t");
     server.remove(chunks.iter().find(|chunk| chunk.contains("/2-3-")).unwrap());
     server.run("stream accept-loss t --yes");

@@ -68,7 +68,9 @@ fn a_consumer_before_an_erased_last_record_reaches_the_end() {
     kafka.send_without_keys(0, &[1, 2]);
     kafka.commit("g", &[(0, 1)], "");
     server.erase("t", 2);
-    wait_until("the log drops the erased record", || kafka.list_offsets(&[(0, EARLIEST)]) == [2]);
+    assert_eq!(kafka.numbers(0, 1), []);
+    server.trim("t", 3);
+    assert_eq!(kafka.list_offsets(&[(0, EARLIEST)]), [2]);
     assert_eq!(kafka.numbers(0, 1), []);
 }
 

@@ -318,6 +318,7 @@ fn thousands_of_files_outlive_an_erasure_a_trim_and_a_backup_but_not_their_strea
     server.run("append s d");
     // The erasure also deletes the data files in which the progress was written.
     server.erase("s", 3000);
+    server.trim("s", 3001);
     assert_eq!(server.records("s").len(), 0);
     server.run("backup data copy");
     server.restore("copy");

@@ -6,7 +6,9 @@
 //! Each edit is a *splice*, which replaces a byte range. A *past drop* is a drop that has ended, and that still
 //! applies to the records up to its end.
 
-use rtrans::Record;
+use std::cell::Cell;
+
+use rtrans::{Record, TypeNo};
 use text_fields::{Edit, Splice, offset_in};
 
 use crate::inference::choice::Parser;
@@ -21,6 +23,15 @@ use crate::values::json::Json;
 /// Filters that remove dropped values, each with the last record to which it applies.
 #[derive(Debug)]
 pub struct Drops(Vec<(u64, Filter)>);
+
+/// Removes the values of purged columns from new records, before they reach the log.
+#[derive(Debug)]
+pub struct Purge(Filter);
+
+/// Why a record may have a value that cannot be removed.
+type Obstacle = Cell<Option<&'static str>>;
+
+const NOT_JSON: &str = "it has invalid JSON";
 
 /// A tree of the keys to drop from a value. On a list, the filter applies to each item, so a key is also dropped
 /// where a record has a list instead of the expected object.
@@ -72,6 +83,13 @@ impl Drops {
         Drops(drops.iter().map(|past| (past.last_record, Filter::of(&past.pins))).collect())
     }
 
+    /// Adds the drops among `pins`, for all records.
+    #[must_use]
+    pub fn and_current(mut self, pins: &[Pin]) -> Drops {
+        self.0.extend(Some((u64::MAX, Filter::of(pins))).filter(|(_, filter)| !filter.fields.is_empty()));
+        self
+    }
+
     /// Returns a record without its dropped values, or `None` if it has none.
     pub fn strip(&self, record: &Record) -> Option<Record> {
         let envelope = Envelope::read(record.type_no, &record.bytes);
@@ -90,10 +108,7 @@ impl Drops {
 
     /// Returns the filters of a schema's past drops, and of its current drops, which apply to all records.
     pub(super) fn of(shape: &Shape) -> Drops {
-        let past = shape.past_drops.iter().map(|past| (past.last_record, &past.pins));
-        let filters =
-            past.chain([(u64::MAX, &shape.pins)]).map(|(last_record, pins)| (last_record, Filter::of(pins)));
-        Drops(filters.filter(|(_, filter)| !filter.fields.is_empty()).collect())
+        Drops::new(&shape.past_drops).and_current(&shape.pins)
     }
 
     /// Returns a record's value without the dropped parts, or `None` if it has none.
@@ -101,11 +116,62 @@ impl Drops {
         let mut stripped_value: Option<Vec<u8>> = None;
         for (_, filter) in self.0.iter().filter(|(last_record, _)| record <= *last_record) {
             stripped_value = filter
-                .strip_value(stripped_value.as_deref().unwrap_or(value), has_envelope)
+                .strip_value(stripped_value.as_deref().unwrap_or(value), has_envelope, &Obstacle::default())
                 .or(stripped_value);
         }
         stripped_value
     }
+}
+
+impl Purge {
+    /// `pins` has the drops of the purged columns, and the pins that parse strings.
+    pub fn new(pins: &[Pin]) -> Purge {
+        Purge(Filter::of(pins))
+    }
+
+    /// Returns a record's bytes without the purged values, or `None` if it has none.
+    ///
+    /// # Errors
+    /// Returns why the record may have a value that cannot be removed.
+    pub fn strip(&self, type_no: TypeNo, bytes: &[u8]) -> Result<Option<Vec<u8>>, &'static str> {
+        let envelope = Envelope::read(type_no, bytes);
+        let value = Envelope::value_for_table_of(type_no, bytes);
+        let json = unframed(value).filter(|_| envelope.is_some()).map_or(value, |(_, json)| json);
+        let obstacle = Obstacle::default();
+
+        if envelope.as_ref().is_some_and(|envelope| envelope.decoded_value.is_some()) {
+            // A schema may oblige its producer to send the field, without a value.
+            let is_blank = |splice: &Splice| {
+                let removed = json.get(splice.range.clone()).unwrap_or_default();
+                removed == b"," || [&b"\":null"[..], b"\":\"\""].iter().any(|blank| removed.ends_with(blank))
+            };
+            let has_value = !self.0.splices_in_document(json, &obstacle).iter().all(is_blank);
+            let reason = has_value.then_some("its Avro or Protobuf value has the field").or(obstacle.get());
+            return reason.map_or(Ok(None), Err);
+        }
+        if opens_object(json) {
+            if is_line(json, false) {
+                return Err(NOT_JSON);
+            }
+        } else if !json.is_empty() && as_text(json).is_none() {
+            return Err("it is binary, or too long for a line");
+        }
+
+        let stripped = self.0.strip_value(value, envelope.is_some(), &obstacle);
+        if let Some(reason) = obstacle.get() {
+            return Err(reason);
+        }
+        let (Some(envelope), Some(value)) = (envelope, &stripped) else { return Ok(stripped) };
+        let mut bytes = Vec::new();
+        Envelope { value: Some(value), ..envelope }.write(&mut bytes);
+        Ok(Some(bytes))
+    }
+}
+
+/// Returns whether a text begins as a JSON object or a list of objects does.
+fn opens_object(text: &[u8]) -> bool {
+    let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text).trim_ascii_start();
+    text.strip_prefix(b"[").unwrap_or(text).trim_ascii_start().starts_with(b"{")
 }
 
 impl Filter {
@@ -143,7 +209,7 @@ impl Filter {
     }
 
     /// Returns a record's value without the dropped parts, or `None` if nothing is removed.
-    fn strip_value(&self, value: &[u8], has_envelope: bool) -> Option<Vec<u8>> {
+    fn strip_value(&self, value: &[u8], has_envelope: bool, obstacle: &Obstacle) -> Option<Vec<u8>> {
         let drops_lines = self.field(TEXT).is_some_and(|text| text.is_dropped);
         if (drops_lines || self.parser.is_some())
             && is_line(value, has_envelope)
@@ -152,53 +218,77 @@ impl Filter {
             if drops_lines {
                 return Some(b"{}".to_vec());
             }
-            let mut splices = self.splices_in_string(&line);
+            let mut splices = self.splices_in_string(&line, obstacle);
             relocate_to_record(&mut splices, value);
             return Splice::apply(&splices, value);
         }
         let json = unframed(value).filter(|_| has_envelope).map_or(value, |(_, json)| json);
-        let mut splices = self.splices_in_document(json);
+        let mut splices = self.splices_in_document(json, obstacle);
         // Shift the splices past the Schema Registry framing.
         Splice::relocate(&mut splices, value.len() - json.len(), []);
         Splice::apply(&splices, value)
     }
 
     /// Returns the splices that remove the dropped values from a JSON text.
-    fn splices_in_document(&self, json: &[u8]) -> Vec<Splice> {
+    fn splices_in_document(&self, json: &[u8], obstacle: &Obstacle) -> Vec<Splice> {
         let find = |json: &[u8]| {
             let document = simdutf8::basic::from_utf8(json).ok()?;
             let mut splices = Vec::new();
             let value = document.strip_prefix('\u{feff}').unwrap_or(document).trim_ascii_start();
-            self.value(document, value, &mut splices).map(|()| splices)
+            self.value(document, value, &mut splices, obstacle).map(|()| splices)
         };
         let find_in_repaired = || {
             let mut splices = find(&repaired(json)?)?;
             relocate_to_record(&mut splices, json);
             Some(splices)
         };
-        find(json).or_else(find_in_repaired).unwrap_or_default()
+        let splices = find(json).or_else(find_in_repaired);
+        if splices.is_none() && opens_object(json) {
+            obstacle.set(Some(NOT_JSON));
+        }
+        splices.unwrap_or_default()
     }
 
     /// Returns the splices that remove the dropped fields from a parsed string.
-    fn splices_in_string(&self, text: &str) -> Vec<Splice> {
+    fn splices_in_string(&self, text: &str, obstacle: &Obstacle) -> Vec<Splice> {
         match &self.parser {
             None => Vec::new(),
-            Some(Parser::Json) => self.splices_in_document(text.as_bytes()),
-            Some(Parser::Line(format)) => format.edit(text, |field| match self.field(field.key) {
-                Some(filter) if filter.is_dropped => Edit::Remove,
-                Some(filter) => Edit::Within(filter.splices_in_string(&field.text)),
-                None => Edit::Keep,
-            }),
+            Some(Parser::Json) => self.splices_in_document(text.as_bytes(), obstacle),
+            Some(Parser::Line(format)) => {
+                let mut has_fields = false;
+                let splices = format.edit(text, |field| {
+                    has_fields = true;
+                    match self.field(field.key) {
+                        Some(filter) if filter.is_dropped => Edit::Remove,
+                        Some(filter) => Edit::Within(filter.splices_in_string(&field.text, obstacle)),
+                        None => Edit::Keep,
+                    }
+                });
+                if !has_fields
+                    && !text.trim().is_empty()
+                    && self.fields.iter().any(|(key, _)| format.may_have(key))
+                {
+                    obstacle.set(Some("its text does not match the pin that parses it"));
+                }
+                splices
+            }
         }
     }
 
     /// Adds the splices for `json`, a value that is a slice of `document`. Returns `None` for invalid JSON.
-    fn value(&self, document: &str, json: &str, splices: &mut Vec<Splice>) -> Option<()> {
+    fn value(
+        &self,
+        document: &str,
+        json: &str,
+        splices: &mut Vec<Splice>,
+        obstacle: &Obstacle,
+    ) -> Option<()> {
         match json.as_bytes().first()? {
-            b'{' => self.object(document, json, splices),
-            b'[' => Json::each_item(json, |item| self.valid_value(document, item, splices)),
+            b'{' => self.object(document, json, splices, obstacle),
+            b'[' => Json::each_item(json, |item| self.valid_value(document, item, splices, obstacle)),
             b'"' if self.parser.is_some() => {
-                let mut string_splices = self.splices_in_string(Json::scalar_at(json, 0)?.0.text()?);
+                let mut string_splices =
+                    self.splices_in_string(Json::scalar_at(json, 0)?.0.text()?, obstacle);
                 relocate_to_json(&mut string_splices, offset_in(document, json), json);
                 splices.append(&mut string_splices);
                 Some(())
@@ -208,12 +298,18 @@ impl Filter {
     }
 
     /// Like [`Filter::value`], for JSON that the scan of its parent has already validated.
-    fn valid_value(&self, document: &str, json: &str, splices: &mut Vec<Splice>) {
-        let _is_valid = self.value(document, json, splices);
+    fn valid_value(&self, document: &str, json: &str, splices: &mut Vec<Splice>, obstacle: &Obstacle) {
+        let _is_valid = self.value(document, json, splices, obstacle);
     }
 
     /// Like [`Filter::value`], for an object.
-    fn object(&self, document: &str, json: &str, splices: &mut Vec<Splice>) -> Option<()> {
+    fn object(
+        &self,
+        document: &str,
+        json: &str,
+        splices: &mut Vec<Splice>,
+        obstacle: &Obstacle,
+    ) -> Option<()> {
         let mut end = offset_in(document, json) + 1;
         let mut has_kept_entry = false;
         Json::each_entry(json, |key, value| {
@@ -232,7 +328,7 @@ impl Filter {
             }
             has_kept_entry = true;
             if let Some(filter) = filter {
-                filter.valid_value(document, value, splices);
+                filter.valid_value(document, value, splices, obstacle);
             }
         })
     }

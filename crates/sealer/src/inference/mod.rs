@@ -53,7 +53,7 @@ mod whole_record;
 pub(crate) use arrays::{conform, converted};
 pub use declared::Declared;
 pub use drop_effect::DropEffect;
-pub use drops::Drops;
+pub use drops::{Drops, Purge};
 pub use dry_run::DryRun;
 pub use kind::Kind;
 pub use pins::Pin;

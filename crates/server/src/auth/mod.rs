@@ -2,5 +2,6 @@
 
 pub(crate) mod access_keys;
 pub(crate) mod certificate;
+pub(crate) mod consumer_owners;
 pub(crate) mod permissions;
 pub(crate) mod token;

@@ -30,6 +30,8 @@ pub(crate) struct Permissions {
     pub(crate) name: Option<String>,
     /// The granted scopes, each with a stream name pattern in which `*` matches any string.
     grants: Vec<(Scope, String)>,
+    /// Whether they come from a file of tokens or keys.
+    is_authenticated: bool,
 }
 
 impl Scope {
@@ -71,7 +73,7 @@ impl Permissions {
     /// Parses a grant list such as `name=shop append=orders*,carts read`. A list without a scope permits everything.
     /// The error never quotes the input, because it may contain a secret by mistake.
     pub(crate) fn parse(words: &str) -> Result<Permissions, &'static str> {
-        let mut permissions = Permissions::default();
+        let mut permissions = Permissions { is_authenticated: true, ..Permissions::default() };
         for word in words.split_whitespace().map(|word| word.trim_matches(',')) {
             match word.split_once('=') {
                 Some(("name", _)) if permissions.name.is_some() => return Err("has two names"),
@@ -107,6 +109,11 @@ impl Permissions {
             self.grants.push((scope, pattern.to_owned()));
         }
         Ok(())
+    }
+
+    /// Returns the name of the client's token, which may be empty. `None` if it has needed no token.
+    pub(crate) fn token_name(&self) -> Option<&str> {
+        self.is_authenticated.then(|| self.name.as_deref().unwrap_or_default())
     }
 
     /// Returns the stream patterns on which `scope` is granted.

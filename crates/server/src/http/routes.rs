@@ -247,7 +247,7 @@ fn stream_routes() -> Vec<Route> {
         administer(
             Method::POST,
             "/v1/streams/{stream}/index",
-            "Rewrite the next chunk that lacks the index for searches; repeat until `last_record` is null",
+            "Rewrite the next chunk that lacks checksums or the index for searches; repeat until `last_record` is null",
         )
         .async_handler(index::index_next),
         administer(Method::POST, "/v1/streams/{stream}/erasures", ERASE_SUMMARY)
@@ -266,6 +266,12 @@ fn stream_routes() -> Vec<Route> {
         RouteSpec::new(Method::PUT, consumer, Some(Read), "Set the position of a consumer")
             .async_handler(log::commit),
         administer(Method::DELETE, consumer, "Remove a consumer").async_handler(log::remove_consumer),
+        administer(
+            Method::DELETE,
+            "/v1/streams/{stream}/consumers/{name}/owner",
+            "Hand a consumer over to the next token that uses it",
+        )
+        .async_handler(log::remove_owner),
         administer(
             Method::POST,
             "/v1/streams/{stream}/trim",

@@ -13,7 +13,7 @@ use crate::kafka::broker::{Caller, random};
 use crate::kafka::consumer_group::{HeartbeatContext, JOIN_EPOCH, PARTITION_BYTES, Subscription, TopicInfo};
 use crate::kafka::coordinator::{ensure_group_capacity, persist_group, with_group, with_group_reserving};
 use crate::kafka::groups::client_info;
-use crate::kafka::offsets::ensure_not_foreign_group;
+use crate::kafka::offsets::{ensure_not_foreign_group, ensure_own_group};
 use crate::kafka::topics::topic_id;
 
 /// The limit on a member id, an instance id and a pattern. Each stays in memory until the member leaves.
@@ -35,6 +35,7 @@ pub(super) async fn heartbeat(
     if request.member.generation == JOIN_EPOCH {
         ensure_group_capacity(caller, &name)?;
         ensure_not_foreign_group(caller, &name).await?;
+        ensure_own_group(caller, &name, None)?;
         // Before version 1, the coordinator chooses the id.
         if request.member.id.is_empty() {
             request.member.id = format!("{:016x}{:016x}", random(), random());

@@ -20,7 +20,7 @@ use crate::kafka::coordinator::{
 };
 use crate::kafka::group::AnyGroup;
 use crate::kafka::membership::{ClientInfo, member_memory_usage, rebalance_in_progress};
-use crate::kafka::offsets::{ensure_not_foreign_group, to_coordinator_error};
+use crate::kafka::offsets::{ensure_not_foreign_group, ensure_own_group, to_coordinator_error};
 
 /// How often a pending `JoinGroup` or `SyncGroup` request checks the group's session and rebalance timeouts.
 const TIMEOUT_CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -94,6 +94,7 @@ async fn try_join(
     let name = request.member.group_id.clone();
     ensure_group_capacity(caller, &name)?;
     ensure_not_foreign_group(caller, &name).await?;
+    ensure_own_group(caller, &name, None)?;
     let is_static = request.member.instance_id.is_some();
     let client = client_info(caller);
     let bytes = member_memory_usage(&request) + 2 * new_id.len();

@@ -12,6 +12,7 @@ use streams::{
     Target,
 };
 
+use crate::auth::consumer_owners::{claim, ensure_not_owned};
 use crate::auth::permissions::Scope;
 use crate::kafka::broker::{Caller, to_kafka_error};
 use crate::kafka::coordinator::{ensure_group_access, with_group};
@@ -61,6 +62,21 @@ pub(super) async fn ensure_not_foreign_group(caller: &Caller, group: &str) -> Ka
     Ok(())
 }
 
+/// Fails if a token of another name uses the group. `stream` is `None` for a member that joins it.
+pub(super) fn ensure_own_group(
+    caller: &Caller,
+    group: &str,
+    stream: Option<&NamedStream>,
+) -> KafkaResult<()> {
+    ensure_not_owned(
+        &caller.sender.permissions,
+        &caller.broker.streams,
+        stream,
+        &streams::consumer_for_group(group),
+    )
+    .map_err(|message| caller.log_error(ErrorCode::GroupAuthorizationFailed.with_message(message)))
+}
+
 pub(super) async fn commit(
     caller: &Caller,
     member: &MemberIdentity,
@@ -73,7 +89,16 @@ pub(super) async fn commit(
     let allowed =
         with_group(caller, &member.group_id, |group, now| group.validate_commit(member, &partitions, now));
     let allowed = ensure_not_foreign_group(caller, &member.group_id).await.and(allowed);
-    commit_all(caller, &member.group_id, offsets, |_| allowed.clone()).await
+    let results = commit_all(caller, &member.group_id, offsets, |_| allowed.clone()).await;
+
+    let Caller { sender, broker, .. } = caller;
+    let consumer = streams::consumer_for_group(&member.group_id);
+    for (topic, _) in results.iter().filter(|(_, results)| results.iter().any(|(_, result)| result.is_ok())) {
+        if let Ok(stream) = broker.streams.get(topic) {
+            claim(&sender.permissions, &broker.streams, &stream, &consumer, !member.id.is_empty()).await;
+        }
+    }
+    results
 }
 
 pub(super) async fn delete(
@@ -133,6 +158,7 @@ async fn commit_topic(
     partitions: Vec<(i32, OffsetCommitPartition)>,
 ) -> (String, Vec<(i32, KafkaResult<()>)>) {
     let stream = allowed.and_then(|()| caller.readable_stream(&topic));
+    let stream = stream.and_then(|stream| ensure_own_group(caller, group, Some(&stream)).map(|()| stream));
     let validate = |index, commit| {
         let stream = stream.as_ref().map_err(KafkaError::clone)?;
         let partition = caller.validate_partition(stream, stream.partitions(), index)?;

@@ -5,6 +5,7 @@ use crate::base::segment::{SEGMENT_BYTES, Segment, SegmentWriter, TopicRecord};
 use crate::base::{Base, Manifest, store};
 use crate::error::Error;
 use crate::id_set::IdSet;
+use crate::log::append::TABLE_ONLY;
 use crate::log::index_entry::IndexEntry;
 use crate::metadata::name::random_id;
 
@@ -23,6 +24,8 @@ pub(crate) struct Removals {
     pub(crate) excess_bytes: u64,
     /// In each partition, the first offset that a group has not read. Retention stops there.
     pub(crate) first_unread: Vec<u64>,
+    /// Likewise, the first record that another consumer has not read.
+    pub(crate) first_unread_id: u64,
 }
 
 /// Is asked before each segment is read or written, with the number of bytes to write. An error ends the merge.
@@ -114,7 +117,10 @@ impl<'a> Merge<'a> {
         if !self.keeps(&next) {
             return Ok(());
         }
-        if next.envelope().is_some_and(|envelope| envelope.key.is_some() && envelope.value.is_none()) {
+        // A tombstone may expire only if the earlier records of its key were removed.
+        if !self.keys.is_empty()
+            && next.envelope().is_some_and(|envelope| envelope.key.is_some() && envelope.value.is_none())
+        {
             next.merged_ms = self.removals.now_ms;
         }
         self.write(next)
@@ -137,6 +143,7 @@ impl<'a> Merge<'a> {
         let removals = &mut self.removals;
         let id = next.record.id.get();
         if removals.erased.contains(id)
+            || next.record.type_no == TABLE_ONLY
             || (1..removals.tombstones_before_ms).contains(&next.merged_ms)
             || next.offset < offset_in(&removals.deleted_before, next.partition)
             || self.keys.supersedes(next)
@@ -145,6 +152,7 @@ impl<'a> Merge<'a> {
         }
 
         self.is_expiring &= removals.exceeds_retention(id, next.appended_ms())
+            && id < removals.first_unread_id
             && next.offset < offset_in(&removals.first_unread, next.partition);
         if self.is_expiring {
             removals.excess_bytes = removals.excess_bytes.saturating_sub(next.bytes());

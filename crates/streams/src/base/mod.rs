@@ -1,5 +1,5 @@
-//! `Base`: the result of a topic's log compaction. It has the last record of each key among those before its end, with
-//! their ids, offsets and bytes. The log has the records from there on.
+//! `Base`: the records that a stream keeps of the trimmed part of its log, with their ids, offsets and bytes. Log compaction
+//! leaves the last record of each key there, and an erasure every other record. The log has the records from its end on.
 //!
 //! A base is immutable, and lies in the table's folder of the store: a numbered manifest, and segments in the order of
 //! their ids. It has only sealed records, whose ids are the same on every server, so any base of a stream is right for
@@ -12,6 +12,7 @@ pub(crate) mod store;
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::SystemTime;
 
 use chunk_store::Store;
 use rtrans::TransId;
@@ -22,7 +23,7 @@ use crate::error::Error;
 use crate::id_set::IdSet;
 use crate::log::index_entry::IndexEntry;
 
-/// The compacted records of a topic.
+/// The records of a stream that precede its log.
 #[derive(Debug)]
 pub struct Base {
     /// The store of the stream's table.
@@ -61,6 +62,48 @@ impl Base {
         TransId::new(self.manifest.end).unwrap_or(TransId::FIRST)
     }
 
+    /// Returns its first record, or else its end.
+    pub(crate) fn first_id(&self) -> TransId {
+        self.segments().first().map_or(self.end(), Segment::first_id)
+    }
+
+    /// Counts its records among `ids`. After log compaction, that is an upper bound.
+    pub(crate) fn count(&self, ids: Range<TransId>, erased: &IdSet) -> u64 {
+        let count = |segment: &Segment| {
+            let shared = segment.ids().start.max(ids.start.get())..segment.ids().end.min(ids.end.get());
+            if shared.is_empty() { 0 } else { shared.end - shared.start - erased.count_in(shared) }
+        };
+        self.segments().iter().map(count).sum()
+    }
+
+    /// Returns its first record that was appended at or after `time`, or else its end. Blocks on the store.
+    pub(crate) fn seek_time(&self, time: SystemTime) -> Result<TransId, Error> {
+        let time_ms = host::unix_ms(time);
+        let mut found = self.end();
+        for segment in self.segments().iter().rev() {
+            if segment.first_ms < time_ms {
+                let records = self.read(segment)?;
+                let first = records.iter().find(|kept| kept.appended_ms() >= time_ms);
+                return Ok(first.map_or(found, |kept| kept.record.id));
+            }
+            found = segment.first_id();
+        }
+        Ok(found)
+    }
+
+    /// Returns the first record of the fewest last segments that would take `bytes` in the log.
+    pub(crate) fn seek_size(&self, mut bytes: u64) -> TransId {
+        let mut first = self.end();
+        for segment in self.segments().iter().rev() {
+            if bytes == 0 {
+                break;
+            }
+            bytes = bytes.saturating_sub(segment.bytes_in_log());
+            first = segment.first_id();
+        }
+        first
+    }
+
     /// Returns the offsets of a partition that readers take from the base.
     pub fn offsets(&self, partition: u32) -> Range<u64> {
         self.manifest.offsets.get(partition as usize).map_or(0..0, |(start, end)| *start..*end)
@@ -88,6 +131,16 @@ impl Base {
         Ok(records?)
     }
 
+    /// Returns whether a log with these ids has all its records.
+    pub(crate) fn lies_within(&self, log: Range<TransId>) -> bool {
+        log.start <= self.first_id() && self.end() <= log.end
+    }
+
+    /// Returns whether it stands in for a missing manifest, although the log was trimmed up to `first_in_log`.
+    pub(crate) fn is_lost_before(&self, first_in_log: TransId) -> bool {
+        self.manifest.offsets.is_empty() && self.end() < first_in_log
+    }
+
     pub(crate) fn is_suspect(&self) -> bool {
         self.is_suspect.load(Ordering::Relaxed)
     }
@@ -107,10 +160,9 @@ impl Base {
         self.segments().iter().any(|segment| segment.may_have(erased))
     }
 
-    /// Returns an id at or before a partition's first record from `offset` on.
-    pub(crate) fn first_id_from(&self, partition: u32, offset: u64) -> TransId {
-        let segment = self.segments().iter().find(|segment| segment.offsets(partition).end > offset);
-        segment.and_then(|segment| TransId::new(segment.ids().start)).unwrap_or(self.end())
+    /// Returns an id at or before a partition's first record from `offset` on, if it has such a record.
+    pub(crate) fn first_id_from(&self, partition: u32, offset: u64) -> Option<TransId> {
+        self.segments().iter().find(|segment| segment.offsets(partition).end > offset).map(Segment::first_id)
     }
 
     /// Returns the offset of each partition's first record from `id` on, or else its end. Blocks on the store.

@@ -115,6 +115,16 @@ impl Segment {
         self.ids.0..self.ids.1
     }
 
+    pub(crate) fn first_id(&self) -> TransId {
+        TransId::new(self.ids.0).unwrap_or(TransId::FIRST)
+    }
+
+    /// Estimates the size of its records without their headers. Gaps in its ids would make that too low without a floor.
+    pub(super) fn bytes_in_log(&self) -> u64 {
+        let records = (self.ids.1 - self.ids.0).saturating_sub(self.erased);
+        self.bytes.saturating_sub(records.saturating_mul(HEADER_BYTES as u64)).max(self.bytes / 4)
+    }
+
     pub(super) fn may_have(&self, erased: &IdSet) -> bool {
         erased.count_in(self.ids()) > self.erased
     }

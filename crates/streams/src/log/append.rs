@@ -123,11 +123,26 @@ impl Append {
                 envelope.value = Some(record);
                 encoded.clear();
                 envelope.write(&mut encoded);
-                body.extend(u32::try_from(encoded.len()).unwrap_or(u32::MAX).to_le_bytes());
-                body.extend_from_slice(&encoded);
+                push_frame(&mut body, &encoded);
                 body
             })?;
         Ok(Append { type_no: Envelope::TYPE.0, format: BodyFormat::Envelopes, body: body.into(), ..self })
+    }
+
+    /// Replaces each record for which `edit`, which also gets its index, returns other bytes.
+    pub(crate) fn edited(
+        self,
+        edit: impl Fn(usize, &[u8]) -> Result<Option<Vec<u8>>, Error>,
+    ) -> Result<Append, Error> {
+        let mut body = Vec::with_capacity(self.body.len());
+        let mut has_changed = false;
+        for (index, record) in self.records()?.into_iter().enumerate() {
+            let edited = edit(index, record)?;
+            has_changed |= edited.is_some();
+            push_frame(&mut body, edited.as_deref().unwrap_or(record));
+        }
+        let format = if self.format == BodyFormat::Envelopes { self.format } else { BodyFormat::Frames };
+        Ok(if has_changed { Append { format, body: body.into(), ..self } } else { self })
     }
 
     pub(crate) fn batch(&self) -> Result<Batch<'_>, Error> {
@@ -176,6 +191,11 @@ impl Append {
             .finalize();
         Some(AppendKey { key: *key.first_chunk()?, digest: u32::from_le_bytes(*content.first_chunk()?) })
     }
+}
+
+fn push_frame(body: &mut Vec<u8>, record: &[u8]) {
+    body.extend(u32::try_from(record.len()).unwrap_or(u32::MAX).to_le_bytes());
+    body.extend_from_slice(record);
 }
 
 fn too_many_records() -> Error {

@@ -9,7 +9,7 @@ use rtrans::{Moment, Reader, TransId};
 
 use crate::error::{AmbiguousId, Error};
 use crate::id_set::IdSet;
-use crate::log::read::StartPosition;
+use crate::log::read::{EarlierRecords, StartPosition};
 use crate::log::record_ref::RecordRef;
 
 /// A commit of a record id without a timeline is rejected as ambiguous if a rollback within this window may have reused
@@ -37,12 +37,18 @@ impl ConsumerSessions {
     }
 
     /// Creates a consumer unless it exists. Returns whether it was created.
-    pub(crate) fn create(&self, log: &Reader, name: &str, start: StartPosition) -> Result<bool, Error> {
+    pub(crate) fn create(
+        &self,
+        log: &Reader,
+        earlier: &impl EarlierRecords,
+        name: &str,
+        start: StartPosition,
+    ) -> Result<bool, Error> {
         if log.consumer_status(name)?.is_some() {
             return Ok(false);
         }
         // A consumer position must not be beyond the end of the log.
-        let begin = start.resolve(log)?.0.min(log.next_id());
+        let begin = start.resolve(log, earlier)?.0.min(log.next_id());
         let entry = self.entry(name);
         let _guard = locked(&entry);
         match log.consumer(name) {
@@ -86,12 +92,18 @@ impl ConsumerSessions {
         Ok(is_new)
     }
 
-    /// Moves a consumer past the records directly ahead of it that nobody can read.
-    pub(crate) fn skip(&self, log: &Reader, name: &str, unreadable: &IdSet) -> Result<(), Error> {
+    /// Moves a consumer past the records directly ahead of it that nobody can read. `first` is the stream's first record.
+    pub(crate) fn skip(
+        &self,
+        log: &Reader,
+        first: TransId,
+        name: &str,
+        unreadable: &IdSet,
+    ) -> Result<(), Error> {
         let entry = self.entry(name);
         let _guard = locked(&entry);
         let Some(status) = log.consumer_status(name)? else { return Ok(()) };
-        let next = TransId::after(status.position).max(log.first_id()).get();
+        let next = TransId::after(status.position).max(first).get();
         let readable = unreadable.first_absent(next).min(log.next_id().get());
         if readable <= next {
             return Ok(());

@@ -31,11 +31,21 @@ pub enum StartPosition {
     Record(RecordRef),
 }
 
+/// The records of a stream that precede its log.
+pub(crate) trait EarlierRecords {
+    /// Returns the first of them, or the first one that was appended at or after `since`.
+    fn first_earlier(&self, since: Option<SystemTime>) -> Result<Option<TransId>, Error>;
+}
+
 /// The first record to read, and the rollback error if the record that the client named was rolled back.
 pub(crate) type ResolvedStart = (TransId, Option<rtrans::Error>);
 
 impl ReadSpec {
-    pub(crate) fn resolve(&self, log: &Reader) -> Result<ResolvedStart, Error> {
+    pub(crate) fn resolve(
+        &self,
+        log: &Reader,
+        earlier: &impl EarlierRecords,
+    ) -> Result<ResolvedStart, Error> {
         let status = match &self.consumer {
             Some(name) => log.consumer_status(name)?,
             None => None,
@@ -47,25 +57,40 @@ impl ReadSpec {
         if let Some(status) = status
             && !matches!(self.start, StartPosition::Record(_))
         {
-            return Ok((TransId::after(status.position).max(log.first_id()), None));
+            let next = TransId::after(status.position);
+            return Ok((
+                if next < log.first_id() { next.max(first_record(log, earlier)?) } else { next },
+                None,
+            ));
         }
-        self.start.resolve(log)
+        self.start.resolve(log, earlier)
     }
 }
 
 impl StartPosition {
-    pub(crate) fn resolve(self, log: &Reader) -> Result<ResolvedStart, Error> {
+    pub(crate) fn resolve(self, log: &Reader, earlier: &impl EarlierRecords) -> Result<ResolvedStart, Error> {
         // The log's end is the fallback if no record has the requested time. It is read before that lookup, so that
         // records appended in between are not skipped.
         let next = log.next_id();
         Ok(match self {
-            StartPosition::First => (log.first_id(), None),
+            StartPosition::First => (first_record(log, earlier)?, None),
             StartPosition::End => (next, None),
-            StartPosition::Time(time) => (log.seek_time(time)?.unwrap_or(next), None),
+            StartPosition::Time(time) => {
+                let found = log.seek_time(time)?.unwrap_or(next);
+                let is_first = log.count(log.first_id()..found) == 0;
+                (if is_first { earlier.first_earlier(Some(time))?.unwrap_or(found) } else { found }, None)
+            }
             StartPosition::Record(record) => match record.resolve(log)? {
-                (id, None) => (id.unwrap_or_else(|| log.first_id()), None),
+                (Some(id), None) => (id, None),
+                (None, None) => (first_record(log, earlier)?, None),
                 (kept, rollback) => (TransId::after(kept), rollback),
             },
         })
     }
+}
+
+fn first_record(log: &Reader, earlier: &impl EarlierRecords) -> Result<TransId, Error> {
+    // Read first, because records may leave the log in between.
+    let first = log.first_id();
+    Ok(earlier.first_earlier(None)?.unwrap_or(first))
 }

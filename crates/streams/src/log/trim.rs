@@ -62,25 +62,10 @@ impl Trim {
 /// [`Error::Unconsumed`], [`Error::NoConsumers`], and those of the log.
 pub fn trim(log: &Log, params: &Trim) -> Result<Trimmed, Error> {
     let first = first_retained(log, params)?;
-    let mut notes = Vec::new();
-
     // Check for lagging consumers only if the trim removes records. A consumer whose position is before the log start
     // would otherwise block even a trim that removes nothing.
     let blockers = if first > log.first_id() { blocking_consumers(log, first)? } else { Vec::new() };
-    if !blockers.is_empty() {
-        let behind: Vec<String> = blockers
-            .iter()
-            .map(|blocker| match blocker.position {
-                Some(position) => format!("{} (at {position})", blocker.name),
-                None => format!("{} (has seen nothing)", blocker.name),
-            })
-            .collect();
-        let message = format!("not all records before {first} were seen by {}", behind.join(", "));
-        if !params.force {
-            return Err(Unconsumed::Consumers(message).into());
-        }
-        notes.push(message);
-    }
+    let mut notes = Vec::from_iter(ensure_consumed(&blockers, first, params.force)?);
 
     let trimmed = if params.dry_run {
         preview_trim(log, first)?
@@ -96,6 +81,26 @@ pub fn trim(log: &Log, params: &Trim) -> Result<Trimmed, Error> {
         notes.push("nothing was removed (--dry-run): this shows what would remain".to_owned());
     }
     Ok(Trimmed { notes, ..trimmed })
+}
+
+/// Fails if there are consumers that need a record before `first`. With `force`, returns a note on them instead.
+pub(crate) fn ensure_consumed(
+    blockers: &[ConsumerStatus],
+    first: TransId,
+    force: bool,
+) -> Result<Option<String>, Error> {
+    if blockers.is_empty() {
+        return Ok(None);
+    }
+    let behind: Vec<String> = blockers
+        .iter()
+        .map(|blocker| match blocker.position {
+            Some(position) => format!("{} (at {position})", blocker.name),
+            None => format!("{} (has seen nothing)", blocker.name),
+        })
+        .collect();
+    let message = format!("not all records before {first} were seen by {}", behind.join(", "));
+    if force { Ok(Some(message)) } else { Err(Unconsumed::Consumers(message).into()) }
 }
 
 /// Returns the consumers that would miss something if the log began at `first`.
@@ -116,7 +121,7 @@ pub(crate) fn blocking_consumers(log: &Log, first: TransId) -> Result<Vec<Consum
 }
 
 /// Returns the first record that is within all the given limits.
-fn first_retained(log: &Log, params: &Trim) -> Result<TransId, Error> {
+pub(crate) fn first_retained(log: &Log, params: &Trim) -> Result<TransId, Error> {
     let Trim { before, older_than, keep_records, keep_bytes, seen_by_all, .. } = *params;
     let policy = Retention {
         bytes_max: keep_bytes,

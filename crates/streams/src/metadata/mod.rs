@@ -68,6 +68,9 @@ pub(crate) struct StreamMetadata {
     /// The types that producers have declared, likewise.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     declared: BTreeMap<String, Timestamped<Pin>>,
+    /// The dropped columns whose values do not reach the log either, by path.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    purged: BTreeMap<String, Timestamped<bool>>,
     settings: BTreeMap<String, Timestamped<String>>,
     /// The highest record id that an earlier version has erased. Those versions did not list the ids.
     pub(crate) erased_upto: u64,
@@ -80,6 +83,9 @@ pub(crate) struct StreamMetadata {
     pub(crate) schemas: BTreeSet<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) start_offsets: Option<StartOffsets>,
+    /// The name of the token that uses each consumer. Like the consumers, these follow the directory and not the store.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) owners: BTreeMap<String, String>,
 }
 
 /// A value with the timestamp of its last update, for last-writer-wins merging.
@@ -127,12 +133,14 @@ impl StreamMetadata {
             is_removed: false,
             pins: BTreeMap::new(),
             declared: BTreeMap::new(),
+            purged: BTreeMap::new(),
             settings: BTreeMap::new(),
             erased_upto: 0,
             deletions: Deletions::default(),
             recovered: Vec::new(),
             schemas: BTreeSet::new(),
             start_offsets: None,
+            owners: BTreeMap::new(),
         }
     }
 
@@ -247,11 +255,13 @@ impl StreamMetadata {
         Some(StreamMetadata { folder, made_ms, earlier, ..completed() })
     }
 
-    /// Returns this metadata with those pins and settings of `other` that are newer, and with its deletions.
+    /// Returns this metadata with those pins and settings of `other` that are newer, and with its deletions and owners.
     fn with_updates_from(&self, other: &StreamMetadata) -> StreamMetadata {
         let mut merged =
             StreamMetadata { erased_upto: self.erased_upto.max(other.erased_upto), ..self.clone() };
         merged.deletions = other.deletions.clone();
+        merged.owners = other.owners.clone();
+        take_newer(&mut merged.purged, &other.purged);
         let is_new = |run: &&RecoveredRun| !self.recovered.contains(run);
         merged.recovered.extend(other.recovered.iter().filter(is_new).cloned());
         take_newer(&mut merged.settings, &other.settings);
@@ -276,12 +286,14 @@ impl StreamMetadata {
             is_removed: true,
             pins: BTreeMap::new(),
             declared: BTreeMap::new(),
+            purged: BTreeMap::new(),
             settings: BTreeMap::new(),
             erased_upto: 0,
             deletions: Deletions::default(),
             recovered: Vec::new(),
             schemas: BTreeSet::new(),
             start_offsets: None,
+            owners: BTreeMap::new(),
             ..self
         }
     }
@@ -306,6 +318,7 @@ impl StreamMetadata {
         let setting_times = self.settings.values().map(|setting| setting.at_ms);
         pin_times
             .chain(setting_times)
+            .chain(self.purged.values().map(|purge| purge.at_ms))
             .map(|time| time.saturating_add(1))
             .fold(now_ms.max(TIMESTAMP_MIN_MS), u64::max)
     }

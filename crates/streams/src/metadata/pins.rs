@@ -59,8 +59,30 @@ impl StreamMetadata {
     /// Stores a person's pin, or a guess.
     pub(crate) fn pin(&mut self, pin: Pin, now_ms: u64) {
         let at_ms = self.next_timestamp(now_ms);
+        if !pin.is_guess()
+            && !pin.is_dropped()
+            && let Some(purged) = self.purged.get_mut(&pin.path())
+        {
+            *purged = Timestamped { at_ms, value: None };
+        }
         let entries = if pin.is_guess() { &mut self.declared } else { &mut self.pins };
         entries.insert(pin.path(), Timestamped { at_ms, value: Some(pin) });
+    }
+
+    /// Keeps the values of a dropped column out of the log, until its drop ends.
+    pub(crate) fn purge(&mut self, path: String, now_ms: u64) {
+        let at_ms = self.next_timestamp(now_ms);
+        self.purged.insert(path, Timestamped { at_ms, value: Some(true) });
+    }
+
+    /// Returns the drops of the purged columns with the pins that parse strings, or nothing if no column is purged.
+    pub(crate) fn purging_pins(&self) -> Vec<Pin> {
+        let is_purged =
+            |pin: &Pin| pin.is_dropped() && self.purged.get(&pin.path()).is_some_and(|it| it.value.is_some());
+        if !self.decided().any(is_purged) {
+            return Vec::new();
+        }
+        self.decided().filter(|pin| is_purged(pin) || !pin.is_dropped()).cloned().collect()
     }
 
     /// Stores the type that a schema gives a column, together with those that it has got before.

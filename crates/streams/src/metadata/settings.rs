@@ -74,6 +74,8 @@ pub struct EffectiveSettings {
     pub tombstone_retention: Duration,
     /// The record at which log compaction has begun, if the stream has a base.
     pub(crate) base_from: Option<TransId>,
+    /// The pins that say which values are removed from new records. Empty unless a column is purged.
+    pub(crate) purging_pins: Vec<sealer::Pin>,
     /// The size limit for a Kafka record batch, if the stream has one.
     pub batch_bytes_max: Option<u64>,
     /// What happens to a Kafka record whose schema id is unknown. By default it is refused if the topic has decoded others.
@@ -355,6 +357,7 @@ impl EffectiveSettings {
             tombstone_retention: parse_stored(metadata, TOMBSTONE_RETENTION, parse_duration)
                 .unwrap_or(TOMBSTONE_RETENTION_DEFAULT),
             base_from,
+            purging_pins: metadata.purging_pins(),
             batch_bytes_max: parse_stored(metadata, BATCH_BYTES, parse_bytes),
             unknown_schemas: parse_stored(metadata, UNKNOWN_SCHEMAS, UnknownSchemas::parse),
             views,

@@ -78,6 +78,9 @@ impl Stream {
         let crash = panic_error_of(|| {
             if let Ok(writer) = self.writer_for_trim() {
                 drop(trim(&writer, params));
+                if let Some(named) = self.as_named() {
+                    named.release_base_before(params.before.unwrap_or(writer.next_id().get()));
+                }
                 if self.needs_early_trim() {
                     drop(writer.shrink_if_empty());
                 }

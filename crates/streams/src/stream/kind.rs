@@ -8,8 +8,9 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rtrans::ConsumerStatus;
+use rtrans::{ConsumerStatus, TransId};
 
+use crate::base::Base;
 use crate::condition::Condition;
 use crate::error::Error;
 use crate::log::group_name::is_group_consumer;
@@ -189,6 +190,19 @@ impl Stream {
         self.as_named().map_or(NextStep::WhenWoken, |named| named.compaction_step())
     }
 
+    /// Returns the base, if it has records that precede the log. Blocks on the store unless the base is cached.
+    pub(crate) fn earlier_records(&self) -> Result<Option<Arc<Base>>, Error> {
+        self.as_named().map_or(Ok(None), |named| named.base_before_log(NamedStream::load_base))
+    }
+
+    /// Returns the first id of base and log together. Fails instead of contacting the store.
+    pub(super) fn known_first_id(&self) -> Result<TransId, Error> {
+        let first = self.reader()?.first_id();
+        let base =
+            self.as_named().map_or(Ok(None), |named| named.base_before_log(NamedStream::cached_base))?;
+        Ok(base.map_or(first, |base| base.first_id()))
+    }
+
     /// Returns whether only compaction may trim the log, because it continues a base. Does not block.
     pub(crate) fn is_trimmed_by_compaction(&self) -> bool {
         self.is_compacted() && self.stream_settings().is_some_and(|settings| settings.base_from.is_some())
@@ -210,8 +224,13 @@ impl Stream {
                 if has_base && is_group_consumer(&status.name) {
                     // The log knows nothing of the records in the base.
                     status.lag = named.count_unread_of_group(&status.name).unwrap_or(status.lag);
-                } else if status.lag > 0 {
+                    continue;
+                }
+                if status.lag > 0 {
                     status.lag = status.lag.min(named.count_unread(status).unwrap_or(u64::MAX));
+                }
+                if has_base {
+                    status.lag += named.count_unread_in_base(status).unwrap_or(0);
                 }
             }
         }

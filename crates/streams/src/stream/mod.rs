@@ -7,8 +7,10 @@ pub(crate) mod deletion;
 mod health;
 mod kind;
 pub(crate) mod named;
+mod owners;
 mod pinning;
 mod promotion;
+pub(crate) mod reading;
 pub(crate) mod recovery;
 mod rows;
 pub(crate) mod schema_health;
@@ -24,7 +26,7 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use chunk_store::{Role, is_relay, is_sealer, register};
 use host::{Clock, locked};
-use rtrans::{ConsumerStatus, Follow, Log, Metrics, Reader};
+use rtrans::{ConsumerStatus, Log, Metrics, Reader};
 use sealer::Scratch;
 
 use crate::error::{Error, NoStream, Unconsumed};
@@ -42,6 +44,7 @@ use crate::stream::health::LogHealth;
 use crate::stream::kind::Kind;
 pub use crate::stream::kind::NamedStream;
 use crate::stream::named::NamedState;
+use crate::stream::reading::RecordReader;
 
 /// How often a read retries finding its start position when concurrent rollbacks interfere.
 const ROLLBACK_RETRIES_MAX: usize = 16;
@@ -234,12 +237,12 @@ impl Stream {
         registered.into_iter().collect()
     }
 
-    /// Starts a read. Returns a follower (a cursor that tails the log), and a rollback error if the client's start
+    /// Starts a read. Returns a cursor, and a rollback error if the client's start
     /// record was rolled back. Does not create a missing consumer: [`CreateConsumer`](crate::CreateConsumer) does that.
     ///
     /// # Errors
     /// [`Error::WrongLog`], and those of the log.
-    pub fn read(&self, params: &ReadSpec) -> Result<(Follow, Option<rtrans::Error>), Error> {
+    pub fn read(&self, params: &ReadSpec) -> Result<(RecordReader, Option<rtrans::Error>), Error> {
         self.ensure_ids_final()?;
         let opened = self.0.log.opened()?;
         let log = &opened.reader;
@@ -247,8 +250,8 @@ impl Stream {
         loop {
             // The log's state is captured before anything is read, so that a concurrent rollback is detected.
             let moment = log.moment();
-            let (from, rollback) = params.resolve(log)?;
-            let follow = log.follow(from);
+            let (from, rollback) = params.resolve(log, self)?;
+            let follow = RecordReader::new(self.clone(), log.follow(from));
             let Some(name) = &params.consumer else { return Ok((follow, rollback)) };
             let unchanged = match from.previous() {
                 Some(last) => log.expect_kept(last, moment),
@@ -288,6 +291,8 @@ impl Stream {
     pub(crate) fn remove_consumer(&self, consumer: &str) -> Result<(), Error> {
         let opened = self.log().opened()?;
         opened.consumers.remove(&opened.reader, consumer)?;
+        // Removing a consumer must work on a full disk. Its name then stays reserved.
+        let _kept = self.as_named().map(|named| named.set_owner(consumer.to_owned(), None));
         self.invalidate_group_offsets(consumer)
     }
 
@@ -332,7 +337,8 @@ impl Stream {
         // `next_id` refreshes the reader's cached state of the log. Call it before `first`, which would otherwise be
         // stale.
         let next = log.next_id();
-        let first = log.first().filter(|first| *first < next);
+        let in_base = self.known_first_id().ok().filter(|first| *first < log.first_id());
+        let first = in_base.or(log.first()).filter(|first| *first < next);
         let retention = self.log_retention();
         LogState { first, next, consumers: consumers.into_iter().map(state).collect(), retention }
     }

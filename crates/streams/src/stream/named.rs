@@ -81,6 +81,8 @@ pub(crate) struct NamedState {
     pub(crate) compaction: Compaction,
     pub(super) readers: Mutex<ActiveReaders>,
     pub(super) commit_locks: CommitLocks,
+    /// Shared by the appends that have read the settings, and are not enqueued yet.
+    pub(super) appending: tokio::sync::RwLock<()>,
 }
 
 impl NamedState {
@@ -96,6 +98,7 @@ impl NamedState {
             compaction: Compaction::default(),
             readers: Mutex::default(),
             commit_locks: CommitLocks::default(),
+            appending: tokio::sync::RwLock::default(),
             name: metadata.name.clone(),
             erasures: Erasures::new(&node.dir, &table),
             table_only: Mutex::default(),

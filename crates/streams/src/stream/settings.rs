@@ -47,12 +47,17 @@ impl NamedStream {
                 self.partitions()
             )));
         }
-        let is_turned_off =
+        let turns_off =
             |setting: &Setting| setting.name == LOG_COMPACTION && !matches!(setting.value(), "on" | REBUILD);
-        if self.settings().base_from.is_some() && settings.iter().any(is_turned_off) {
+        let is_off = if self.is_compacted() {
+            settings.iter().any(turns_off)
+        } else {
+            metadata.setting(LOG_COMPACTION) == Some("off")
+        };
+        if self.settings().base_from.is_some() && cleanup != CleanupPolicy::Delete && is_off {
             return Err(Error::Invalid(format!(
-                "the log of {} has been compacted already: to keep further records, set compaction-lag, or \
-                 cleanup-policy=delete",
+                "the log of {} has been compacted already, or has had an erasure, so log-compaction must be on: to keep \
+                 further records, set compaction-lag, or cleanup-policy=delete",
                 state.name
             )));
         }

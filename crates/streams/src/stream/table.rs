@@ -169,7 +169,7 @@ impl NamedStream {
         let sealed_and_kept =
             first.zip(last).map_or(0, |(first, last)| last.last_transid - first.first_transid + 1);
         let before = next.get().saturating_sub(sealed_and_kept);
-        if last.is_some() && self.reader().is_ok_and(|log| log.first_id().get() < before) {
+        if last.is_some() && self.known_first_id().is_ok_and(|first| first.get() < before) {
             self.trim_best_effort(&Trim { before: Some(before), seen_by_all: true, ..Trim::default() });
         }
     }

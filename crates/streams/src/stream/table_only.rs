@@ -72,7 +72,8 @@ impl NamedStream {
             self.state.erasures.invalidate_unreadable();
             self.skip_unreadable();
         }
-        if before > first.get() {
+        // The log must continue its base.
+        if before > first.get() && self.settings().base_from.is_none() {
             let trimmed = first.get()..before;
             if self.state.metadata().deletions.table_only.first_absent(trimmed.start) < trimmed.end {
                 self.state.update_metadata(|metadata, _| {

@@ -71,16 +71,20 @@ impl Change for Append {
 
     async fn begin(self, permit: WritePermit) -> Result<Completion<Appended>, Error> {
         let stream = permit.stream()?;
+        if stream.is_single_log() && self.partition.is_none() {
+            return stream.log().begin_append(self).await;
+        }
+        let named = stream.to_named()?;
         if locked(stream.log().ingest_rate()).unsealed_bytes > UNSEALED_BYTES_MAX
-            && let Some(named) = stream.as_named()
             && named.state.crash_guard.pause_reason().is_none()
         {
             let next_chunk = named.output.sealed.notified();
             let _sealed_or_timed_out = Box::pin(timeout(BACKPRESSURE_DELAY_MAX, next_chunk)).await;
         }
-        match self.partition {
-            Some(partition) => Box::pin(stream.to_named()?.begin_in_partition(self, partition)).await,
-            None => stream.log().begin_append(self).await,
+        let (append, _until_enqueued) = named.without_purged(self).await?;
+        match append.partition {
+            Some(partition) => Box::pin(named.begin_in_partition(append, partition)).await,
+            None => stream.log().begin_append(append).await,
         }
     }
 }

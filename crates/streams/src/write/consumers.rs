@@ -44,6 +44,10 @@ pub struct Committed {
 #[derive(Clone, Debug)]
 pub struct RemoveConsumer(pub String);
 
+/// Names the token that uses a consumer of a named stream, unless it has one. `None` removes that name.
+#[derive(Clone, Debug)]
+pub struct SetOwner(pub String, pub Option<String>);
+
 /// Commits the offsets of a consumer group for some partitions of a stream.
 #[derive(Clone, Debug)]
 pub struct CommitGroup {
@@ -71,7 +75,7 @@ impl Change for CreateConsumer {
         permit.run_blocking(move |stream| {
             let CreateConsumer(name, start) = self;
             let opened = stream.log().opened()?;
-            opened.consumers.create(&opened.reader, &name, start)
+            opened.consumers.create(&opened.reader, stream, &name, start)
         })
     }
 }
@@ -106,6 +110,17 @@ impl Change for RemoveConsumer {
             stream.restore_groups()?;
             stream.remove_consumer(&self.0)
         })
+    }
+}
+
+impl Change for SetOwner {
+    type Response = ();
+
+    fn begin(
+        self,
+        permit: WritePermit,
+    ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
+        permit.run_on_named(move |stream| stream.set_owner(self.0, self.1))
     }
 }
 

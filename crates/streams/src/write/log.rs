@@ -39,7 +39,10 @@ impl Change for Trim {
             if !self.force || stream.is_trimmed_by_compaction() {
                 stream.ensure_not_compacted()?;
             }
-            trim(&stream.writer_for_trim()?, &self)
+            match stream.as_named() {
+                Some(named) => named.trim_with_base(&self),
+                None => trim(&stream.writer_for_trim()?, &self),
+            }
         })
     }
 }
@@ -65,7 +68,9 @@ impl Change for Truncate {
             if let Some(last) = stream.load_base()?.and_then(|base| base.end().previous())
                 && self.after < last.get()
             {
-                return Err(Error::Sealed(format!("the records up to {last} are compacted, which is final")));
+                return Err(Error::Sealed(format!(
+                    "the records up to {last} are final, after log compaction or an erasure"
+                )));
             }
             let _commits = stream.prepare_groups_for_rollback()?;
             if !self.force {

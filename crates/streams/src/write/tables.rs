@@ -27,17 +27,17 @@ pub struct EnsureSchema(pub Vec<Pin>);
 #[derive(Clone, Debug)]
 pub struct Erase(pub Vec<u64>, pub Option<Place>);
 
-/// Starts to remove all present records from the log, as an erasure does, but keeps their rows. The values of a dropped
-/// column then have no copy left.
-#[derive(Clone, Copy, Debug)]
-pub struct PurgeLog;
+/// Keeps the dropped column with this path out of new records, and removes the present ones from the log once they are
+/// sealed and every consumer has read them.
+#[derive(Clone, Debug)]
+pub struct PurgeLog(pub String);
 
 /// Makes a table queryable again after the store has lost files: seals their records again, and gives up the records
 /// that the log no longer has.
 #[derive(Clone, Copy, Debug)]
 pub struct AcceptLoss;
 
-/// Rewrites the first chunk after this record that lacks the n-gram filter for searches. The response is the new chunk,
+/// Rewrites the first chunk after this record that lacks checksums or the n-gram filter for searches. The response is the new chunk,
 /// or `None` if no such chunk is left.
 #[derive(Clone, Copy, Debug)]
 pub struct IndexChunk(pub u64);
@@ -131,7 +131,10 @@ impl Change for PurgeLog {
         self,
         permit: WritePermit,
     ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
-        permit.run_on_named(NamedStream::begin_purge)
+        permit.run_on_named(|stream| {
+            stream.purge_column(self.0)?;
+            stream.begin_purge()
+        })
     }
 }
 

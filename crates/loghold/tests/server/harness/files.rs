@@ -155,7 +155,7 @@ impl TestServer {
         });
     }
 
-    /// Returns the files below a directory that contain [`SECRET`]: plain, in hex, in a Parquet row, or in an Iceberg manifest.
+    /// Returns the files below a directory that contain [`SECRET`]: plain, in hex, in a Parquet row, a base, or an Iceberg manifest.
     pub(crate) fn files_with_secret(&self, dir: &str) -> Vec<String> {
         let mut files = self.files(dir);
         files.retain(|file| fs::read(self.path(file)).is_ok_and(has_secret));
@@ -173,6 +173,9 @@ fn has_secret(bytes: Vec<u8>) -> bool {
     }
     if bytes.starts_with(b"Obj\x01") && find(&bytes, "deflate").is_some() {
         return has_secret(inflate_manifest(&bytes));
+    }
+    if bytes.starts_with(b"\x28\xb5\x2f\xfd") {
+        return zstd::decode_all(bytes.as_slice()).is_ok_and(has_secret);
     }
     if !(bytes.starts_with(b"PAR1") && bytes.ends_with(b"PAR1")) {
         return false;

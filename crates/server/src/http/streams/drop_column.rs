@@ -25,7 +25,7 @@ const BEYOND_REACH: [&str; 4] = [
 pub(crate) struct DropParams {
     /// The column's path in a record, such as password, user.email or items[].price
     column: String,
-    /// Also remove all present records from the log, once its consumers have read them
+    /// Also remove the field from new records, and all present records from the log once its consumers have read them
     purge_log: Option<BoolParam>,
     /// Confirm the permanent removal of the values
     yes: Option<BoolParam>,
@@ -67,7 +67,7 @@ pub(crate) async fn drop_column(
         api.streams().change(Target::Name(&name), pin).await?;
         readers.evaluate_rules(&affected);
         if purges_log {
-            api.streams().change(Target::Name(&name), PurgeLog).await?;
+            api.streams().change(Target::Name(&name), PurgeLog(path.clone())).await?;
         }
         table = stream.snapshot().await?;
     }

@@ -18,7 +18,7 @@ const BODY_BYTES_MAX: usize = 32 * ERASED_MAX;
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) struct EraseParams {
-    /// Report what would be deleted from the log, without erasing anything
+    /// Check the erasure, without erasing anything
     dry_run: Option<BoolParam>,
     /// Fail if the record numbers up to this one may have been reused, such as after a failover
     as_of: Option<PositionParam>,
@@ -41,22 +41,14 @@ pub(crate) async fn erase(
     }
 
     let name = stream.unwrap_or_default();
-    let stream = api.streams().get(&name);
-    let record_ids = records.clone();
-    // The log is trimmed by whole data files, so count the unerased records that it would lose together with the erased
-    // ones. A failure to count them fails only a dry run: a real erasure proceeds without the count.
-    let others_leaving_log: Result<_, Problem> =
-        blocking(move || Ok(stream?.other_records_trimmed_by(&record_ids)?)).await;
-
     let as_of = as_of.map(|at| at.0);
     if is_on(dry_run.as_ref()) {
         let stream = api.streams().get(&name)?;
-        let others_leaving_log = others_leaving_log?;
         let erasing = stream.erasure_progress().await?;
         let keys_reverted = keys_reverted_by(&stream, records).await;
         let position = blocking(move || Ok::<_, Problem>(stream.last_place(as_of)?)).await?;
         let as_of = position.map(|position| position.to_string());
-        return Ok(Json(ErasingReport { others_leaving_log, keys_reverted, as_of, ..erasing.into() }));
+        return Ok(Json(ErasingReport { keys_reverted, as_of, ..erasing.into() }));
     }
 
     if let Ok(stream) = api.streams().get(&name)
@@ -65,7 +57,7 @@ pub(crate) async fn erase(
         return Err(Problem::invalid(reverted_keys(&name, keys)).hint(REVERTED_KEYS_HINT));
     }
     let erasing = api.streams().change(Target::Name(&name), Erase(records, as_of)).await?;
-    Ok(Json(ErasingReport { others_leaving_log: others_leaving_log.unwrap_or_default(), ..erasing.into() }))
+    Ok(Json(erasing.into()))
 }
 
 /// Returns `None` if the table cannot be read, which must not prevent an erasure.

@@ -17,11 +17,13 @@ use hyper::{Method, Response};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use streams::{
-    Append, BodyFormat, Commit, Committed, CreateConsumer, LogRetention, OverrideLogRetention, ReadSpec,
-    RecordRef, RemoveConsumer, StartPosition, Stream, Streams, Target, Trim, Truncate, blocking,
+    Append, BodyFormat, Commit, Committed, CreateConsumer, LogRetention, NamedStream, OverrideLogRetention,
+    ReadSpec, RecordRef, RemoveConsumer, SetOwner, StartPosition, Stream, Streams, Target, Trim, Truncate,
+    blocking,
 };
 use tokio::sync::mpsc;
 
+use crate::auth::consumer_owners::{claim, ensure_not_owned};
 use crate::auth::permissions::{Permissions, Scope};
 use crate::http::response::unbounded::unbounded_response;
 use crate::http::response::{Created, EVENT_STREAM, Json, NDJSON, Problem, abort_error, streaming_response};
@@ -165,7 +167,9 @@ pub(crate) async fn read(call: RequestContext, params: ReadParams) -> Result<Res
     if call.method == Method::GET
         && let Some(name) = read.consumer.clone()
     {
-        authorize_group(call.api.streams(), &call.sender.permissions, &name).await?;
+        let named =
+            authorize_consumer(call.api.streams(), &call.sender.permissions, call.stream.as_deref(), &name)
+                .await?;
         // Only the creation of a consumer goes through the write path, which a fenced server rejects. So an existing
         // consumer can still read from a fenced server.
         let exists = {
@@ -177,6 +181,9 @@ pub(crate) async fn read(call: RequestContext, params: ReadParams) -> Result<Res
             && server.streams.change(Target::Stream(&stream), CreateConsumer(name.clone(), start)).await?
         {
             log_new_consumer(&call, &stream, &name);
+        }
+        if let Some(named) = named {
+            claim(&call.sender.permissions, call.api.streams(), &named, &name, true).await;
         }
     }
 
@@ -206,6 +213,20 @@ pub(crate) async fn read(call: RequestContext, params: ReadParams) -> Result<Res
     let batches = unfold(receiver, |mut receiver| async { Some((receiver.recv().await?, receiver)) });
     let body = Body::from_stream(batches.map(Ok).chain(end.filter_map(std::future::ready)));
     Ok(if follows { unbounded_response(media_type, body) } else { streaming_response(media_type, body) })
+}
+
+/// Fails if the client may not use a consumer. Returns its stream, unless that is the single log.
+async fn authorize_consumer(
+    streams: &Streams,
+    permissions: &Arc<Permissions>,
+    stream: Option<&str>,
+    consumer: &str,
+) -> Result<Option<NamedStream>, Problem> {
+    authorize_group(streams, permissions, consumer).await?;
+    let named = stream.map(|name| streams.get(name)).transpose()?;
+    ensure_not_owned(permissions, streams, named.as_ref(), consumer)
+        .map_err(|detail| Problem::new("no_scope", detail))?;
+    Ok(named)
 }
 
 /// Authorization for Kafka consumer groups. A group's offsets are stored as log consumers, so without this check a
@@ -313,7 +334,9 @@ pub(crate) async fn commit(
     CommitParams { name, position }: CommitParams,
 ) -> Result<Json<LogReport>, Problem> {
     let stream = target_stream(&call)?;
-    authorize_group(call.api.streams(), &call.sender.permissions, &name).await?;
+    let named =
+        authorize_consumer(call.api.streams(), &call.sender.permissions, call.stream.as_deref(), &name)
+            .await?;
     let admin_check = call.ensure_scope(Scope::Administer);
     let commit = Commit { consumer: name.clone(), position: position.0, may_administer: admin_check.is_ok() };
     let Committed { is_new, state } =
@@ -324,7 +347,19 @@ pub(crate) async fn commit(
     if is_new {
         log_new_consumer(&call, &stream, &name);
     }
+    if let Some(named) = named {
+        claim(&call.sender.permissions, call.api.streams(), &named, &name, false).await;
+    }
     Ok(Json(LogReport::of(&stream, state)))
+}
+
+pub(crate) async fn remove_owner(
+    call: RequestContext,
+    RemoveConsumerParams { name }: RemoveConsumerParams,
+) -> Result<Json<LogReport>, Problem> {
+    let stream = target_stream(&call)?;
+    call.api.streams().change(Target::Stream(&stream), SetOwner(name, None)).await?;
+    blocking(move || report(&stream)).await
 }
 
 pub(crate) async fn remove_consumer(

@@ -96,6 +96,7 @@ impl ShowParams {
 pub(crate) fn list(call: &RequestContext, params: ShowParams) -> Result<Json<StreamsReport>, Problem> {
     let mut report = call.api.server.streams_report().ok_or_else(Problem::no_streams)?;
     report.streams.retain(|row| call.sender.permissions.allows(Scope::Read, &row.name));
+    report.is_partial = !call.sender.permissions.allows_all(Scope::Read);
     report.views = views::visible(call.api.streams(), &call.sender.permissions).unwrap_or_default();
     for row in &mut report.streams {
         params.apply(row);
@@ -179,9 +180,12 @@ fn describe(
         version: pin.format_version(),
     };
 
+    let log = LogReport::of(stream, stream.state(usize::MAX)?);
+    let dropped_upto = schema.iter().map(|schema| schema.last_incomplete_record()).find(|last| *last > 0);
     Ok(Json(StreamReport {
         row: StreamRow::new(stream, namespace),
-        log: LogReport::of(stream, stream.state(usize::MAX)?),
+        dropped_upto: dropped_upto.map(|last| last.min(log.next - 1)),
+        log,
         id: info.id,
         store: redact_urls(&info.store),
         columns: columns.into_iter().map(ColumnReport::from).collect(),

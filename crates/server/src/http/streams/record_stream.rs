@@ -7,9 +7,9 @@ use std::time::Duration;
 use api::reports::record::{RecordReport, report};
 use budget::{MemoryPool, Reservation};
 use bytes::Bytes;
-use rtrans::{Error, Follow, Record, TransId};
+use rtrans::{Error, Record, TransId};
 use serde::Serialize;
-use streams::Stream;
+use streams::{RecordReader, Stream};
 use tokio::sync::{mpsc, watch};
 
 use crate::http::response::Problem;
@@ -45,7 +45,7 @@ pub(crate) struct ReadOptions {
 pub(crate) struct RecordStream {
     stream: Stream,
     options: ReadOptions,
-    follow: Follow,
+    follow: RecordReader,
     /// How many records may still be sent.
     remaining: u64,
     out: BodyWriter,
@@ -75,7 +75,7 @@ struct RecordJson<'a> {
 impl RecordStream {
     pub(crate) fn new(
         stream: Stream,
-        follow: Follow,
+        follow: RecordReader,
         options: ReadOptions,
         sender: mpsc::Sender<Bytes>,
         pool: MemoryPool,
@@ -101,7 +101,7 @@ impl RecordStream {
 
         let mut idle_polls = 0;
         while self.remaining > 0 {
-            let first = self.follow.position();
+            let first = self.follow.position_in_log();
             let next = match self.next(Duration::ZERO) {
                 Ok(None) => {
                     let is_connected = self.out.flush().is_ok() && running.has_changed().is_ok();
@@ -121,8 +121,12 @@ impl RecordStream {
                 }
                 Ok(None) => true,
                 Ok(Some(record)) => self.write_record(&record),
-                Err(Error::Corrupt(_)) if self.skipped_accepted_loss(first) => true,
-                Err(error) => self.send_error(&error) && self.can_continue(&error),
+                Err(streams::Error::Log(Error::Corrupt(_))) if self.skipped_accepted_loss(first) => true,
+                Err(streams::Error::Log(error)) => self.send_error(&error) && self.can_continue(&error),
+                Err(error) => {
+                    self.send_problem(&error.into());
+                    false
+                }
             };
             if !should_continue {
                 return false;
@@ -132,14 +136,14 @@ impl RecordStream {
         self.out.flush().is_ok()
     }
 
-    fn next(&mut self, timeout: Duration) -> Result<Option<Record>, Error> {
+    fn next(&mut self, timeout: Duration) -> Result<Option<Record>, streams::Error> {
         self.follow.next_announced(timeout, &mut |bytes| self.out.reserve(bytes))
     }
 
     /// Returns whether the corrupt records just skipped, from `first` on, are a loss that an operator has accepted.
     fn skipped_accepted_loss(&self, first: Option<TransId>) -> bool {
         let Some(first) = first else { return false };
-        let Some(last) = self.follow.position().and_then(TransId::previous) else { return false };
+        let Some(last) = self.follow.position_in_log().and_then(TransId::previous) else { return false };
         self.stream.unreadable_records().is_ok_and(|unreadable| unreadable.covers(first..=last))
     }
 
@@ -148,7 +152,7 @@ impl RecordStream {
     fn can_continue(&self, error: &Error) -> bool {
         let is_skippable =
             matches!(error, Error::RolledBack { .. } | Error::Trimmed { .. } | Error::Corrupt(_));
-        is_skippable && self.follow.position().is_some()
+        is_skippable && self.follow.position_in_log().is_some()
     }
 
     /// Writes a record, unless it is hidden from readers, or filtered out by type. Returns false if the response must end.

@@ -13,8 +13,6 @@ use sealer::Dataset;
 
 use crate::error::{Error, Limit, WrongLog};
 use crate::id_set::IdSet;
-use crate::log::group_name::is_group_consumer;
-use crate::log::trim::{Trim, blocking_consumers, trim};
 use crate::metadata::deletions::Deletions;
 use crate::output::NextStep;
 use crate::panic_guard::catch_panic;
@@ -115,17 +113,19 @@ impl NamedStream {
     /// them. Their rows stay.
     pub(crate) fn begin_purge(&self) -> Result<(), Error> {
         let NamedStream { state, output, .. } = self;
-        self.ensure_not_compacted()?;
         let _aligned = self.lock_aligned()?;
+        self.log().writer()?.sync()?;
         let last = self.seal_all()?;
         if last == 0 {
-            return Ok(());
+            return state.publish_metadata();
         }
         // A trimmed record stays in its data file, so there is work even if the log shows none.
-        let count = (last + 1).saturating_sub(self.reader()?.first_id().get()).max(1);
+        let first = self.known_first_id().unwrap_or(self.reader()?.first_id());
+        let count = (last + 1).saturating_sub(first.get()).max(1);
+        // Without this, the request would keep the records in the base.
+        state.update_metadata(|metadata, _| metadata.deletions.purged_upto = last)?;
         state.erasures.add(ErasureRequest::purge(last, count))?;
         output.wake_keeper();
-        state.update_metadata(|metadata, _| metadata.deletions.purged_upto = last)?;
         state.publish_metadata()
     }
 
@@ -151,36 +151,6 @@ impl NamedStream {
         let log = self.log().writer()?;
         self.ensure_unchanged_since(&log, as_of)?;
         Ok(log.next_id().previous().map(|last| log.reader().place(last)))
-    }
-
-    /// Returns how many other records erasing `records` would remove from the log, which is trimmed by whole data
-    /// files. Returns `None` for a compacted topic, which loses only superseded ones.
-    ///
-    /// # Errors
-    /// Those of the log.
-    pub fn other_records_trimmed_by(&self, records: &[u64]) -> Result<Option<u64>, Error> {
-        let log = self.log().writer()?;
-        let mut records = records.to_vec();
-        records.retain(|record| (log.first_id().get()..log.next_id().get()).contains(record));
-        records.sort_unstable();
-        records.dedup();
-        let end = match records.last().copied().and_then(TransId::new) {
-            Some(last) => log.file_end_of(last)?,
-            None => log.first_id(),
-        };
-        if self.is_compacted() {
-            return Ok(None);
-        }
-
-        // A base that the log no longer continues is deleted.
-        let mut in_base = 0;
-        if let Some(base) = self.load_base()?.filter(|base| base.end() < end) {
-            for segment in base.segments() {
-                in_base +=
-                    base.read(segment)?.iter().filter(|kept| kept.record.id < log.first_id()).count() as u64;
-            }
-        }
-        Ok(Some(in_base + end.get().saturating_sub(log.first_id().get() + records.len() as u64)))
     }
 
     /// Returns the progress of the stream's erasures.
@@ -230,12 +200,12 @@ impl NamedStream {
                 obstacles.files_deleted_at = None;
                 return Ok(());
             }
-            let _aligned = self.lock_aligned()?;
+            drop(self.lock_aligned()?);
             // Every erasure step runs even if an earlier one fails, so that a failure in the log, the table or the
             // caches does not block erasing from the others.
             let steps = [
+                catch_panic(|| self.lock_aligned().and_then(|_aligned| self.erase_from_table())),
                 catch_panic(|| self.erase_from_log()),
-                catch_panic(|| self.erase_from_table()),
                 catch_panic(|| self.erase_from_files()),
             ];
             steps.into_iter().collect::<Result<(), Error>>()
@@ -249,85 +219,6 @@ impl NamedStream {
             Some(at) => NextStep::After(at.saturating_sub(self.now()).max(RETRY_INTERVAL)),
             None => NextStep::WhenWoken,
         }
-    }
-
-    /// Trims the log through the data file that contains the last erased record, once all consumers have read that
-    /// file.
-    fn erase_from_log(&self) -> Result<(), Error> {
-        let state = &self.state;
-        let Some(last) = state.erasures.all()?.iter().filter_map(|request| request.last_in_log).max() else {
-            return Ok(());
-        };
-        let log = self.writer_for_trim()?;
-        let is_log_compacted = self.settings().is_log_compacted;
-        // Without compaction, an erasure in a compacted topic finishes only when log retention has removed the data file
-        // with the last erased record.
-        if self.is_compacted()
-            && !is_log_compacted
-            && log.file_end_of(TransId::new(last).unwrap_or(TransId::FIRST))? > log.first_id()
-        {
-            locked(&state.erasures.obstacles).log_blocked_by = Some("its cleanup-policy".to_owned());
-            return Ok(());
-        }
-
-        let end = match TransId::new(last).min(log.next_id().previous()) {
-            Some(last) => log.end_file_of(last)?,
-            None => TransId::FIRST,
-        };
-        // With `--ack bucket`, unreplicated records are hidden from readers, including the sealer. If the data file to
-        // trim ends with such records, replicate them first, so that they can be sealed before the trim.
-        if end > log.next_id() {
-            state.node.flush_journal(&state.table)?;
-        }
-
-        if blocking_consumers(&log, end)?
-            .iter()
-            .any(|blocker| chunk_store::is_sealer(log.reader(), &blocker.name))
-        {
-            self.seal_all()?;
-        }
-
-        let mut blockers: Vec<String> =
-            blocking_consumers(&log, end)?.into_iter().map(|blocker| blocker.name).collect();
-        if is_log_compacted {
-            self.request_merge(end);
-            blockers.retain(|consumer| !is_group_consumer(consumer));
-            if end > log.first_id() && !self.settings().compaction_lag.is_zero() {
-                blockers.push("log compaction, after its compaction-lag".to_owned());
-            }
-        }
-        let is_read = !is_log_compacted
-            && end > log.first_id()
-            && self.has_reader_before(end, state.erasures.all()?.iter().any(|request| request.is_read));
-        state.erasures.update(|pending| {
-            for request in pending {
-                request.is_read = is_read && request.is_in_log();
-            }
-            Ok(())
-        })?;
-        if is_read {
-            blockers.push("a Kafka client that is reading".to_owned());
-        }
-        locked(&state.erasures.obstacles).log_blocked_by =
-            (!blockers.is_empty()).then(|| blockers.join(", "));
-        // Compaction wakes this task after it has trimmed the log, or deleted a base.
-        if !blockers.is_empty()
-            || (is_log_compacted && end > log.first_id())
-            || self.has_deletions_in_base()?
-        {
-            return Ok(());
-        }
-
-        self.ensure_no_unfinished_repair()?;
-        trim(&log, &Trim { before: Some(end.get()), ..Trim::default() })?;
-        log.remove_freed_files()?;
-        state.node.purge_journal(&state.table, end.get())?;
-        state.erasures.update(|pending| {
-            for request in pending {
-                request.last_in_log.take_if(|id| *id <= last);
-            }
-            Ok(())
-        })
     }
 
     /// Publishes the requested ids in the stream's metadata, and then removes their rows.

@@ -4,7 +4,9 @@
 
 pub(super) mod dead_files;
 pub(crate) mod erasure;
+mod log_files;
 mod merging;
+mod purged_columns;
 pub(super) mod requests;
 mod reverted_keys;
 mod scans;

@@ -36,10 +36,9 @@ pub(crate) struct ErasureRequest {
     pub(crate) epoch: Option<u64>,
     /// An upper limit on the ids of the request's records in the log. `None` once they have been trimmed from the log.
     pub(crate) last_in_log: Option<u64>,
-    /// Whether a Kafka connection is still reading records that this erasure would trim from the log. Persisted, so
-    /// that the trim also waits for that client after a restart.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) is_read: bool,
+    /// Only earlier versions have used this.
+    #[serde(default, skip_serializing)]
+    is_read: bool,
     /// The monotonic time since which no new table snapshot contains the erased rows.
     #[serde(skip)]
     pub(crate) unseen_since: Duration,
@@ -197,7 +196,6 @@ impl ErasureRequest {
         }
         self.count += later.count;
         self.last_in_log = self.last_in_log.max(later.last_in_log);
-        self.is_read |= later.is_read;
         true
     }
 

@@ -174,21 +174,29 @@ impl NamedStream {
         Ok(consumer.lag.saturating_sub(unreadable))
     }
 
+    /// Counts the records before the log that a consumer has not read.
+    pub(crate) fn count_unread_in_base(&self, consumer: &ConsumerStatus) -> Result<u64, Error> {
+        let Some(base) = self.base_before_log(NamedStream::cached_base)? else { return Ok(0) };
+        let unread = TransId::after(consumer.position)..self.reader()?.first_id();
+        Ok(base.count(unread, &self.unreadable_records()?.erased))
+    }
+
     /// A consumer never receives an unreadable record, so it cannot commit one, and would keep it in the log for ever.
     pub(crate) fn move_consumers_past_unreadable(&self) -> Result<(), Error> {
         self.ensure_ids_final()?;
         let unreadable = self.unreadable_records()?;
         let Some(last) = unreadable.all.last().and_then(TransId::new) else { return Ok(()) };
         let opened = self.log().opened()?;
+        let first = self.known_first_id()?;
         for consumer in opened.reader.consumers()? {
-            let is_past = TransId::after(consumer.position).max(opened.reader.first_id()) > last;
+            let is_past = TransId::after(consumer.position).max(first) > last;
             if is_past || self.is_internal_consumer(&consumer.name) {
                 continue;
             }
             if is_group_consumer(&consumer.name) {
                 self.move_group_past_unreadable(&consumer.name)?;
             } else {
-                opened.consumers.skip(&opened.reader, &consumer.name, &unreadable.all)?;
+                opened.consumers.skip(&opened.reader, first, &consumer.name, &unreadable.all)?;
             }
         }
         Ok(())

@@ -71,15 +71,20 @@ impl NamedStream {
         origin.continue_after_catch_up(store, head, log.reader(), timeline)?;
         log.adopt_sources(Vec::new(), true)?;
 
-        // Groups read the base, and other consumers only the log.
-        let is_held = other_consumers(log)?.iter().any(|consumer| !is_group_consumer(consumer));
-        let base = base.filter(|base| base.end() > next && !base.manifest.offsets.is_empty() && !is_held);
+        let mut base = base.filter(|base| base.end() > next && !base.manifest.offsets.is_empty());
+        let erased = self.state.deletions().erased;
+        for consumer in log.consumers()?.iter().filter(|consumer| !is_sealer(log.reader(), &consumer.name)) {
+            // Only groups are sure to read the base, and it may have come from a server with a shorter log.
+            let needed = erased.first_absent(TransId::after(consumer.position).get());
+            let is_due_more = |base: &&Base| !self.is_compacted() && needed < base.first_id().get();
+            base = base.filter(|base| is_group_consumer(&consumer.name) && !is_due_more(base));
+        }
         let mut refill = Refill {
             stream: self,
             log,
             timeline,
             base_end: None,
-            erased: self.state.deletions().erased,
+            erased,
             stamps: BTreeMap::new(),
             without_partition: BTreeSet::new(),
             other_records: 0,

@@ -129,7 +129,7 @@ impl NamedStream {
             log.finalize(last)?;
             state.erasures.add(ErasureRequest::new(to_erase, log.reader()))?;
         }
-        remainder.append(runs, &Drops::new(&drops))?;
+        remainder.append(runs, &Drops::new(&drops).and_current(&self.settings().purging_pins))?;
         sources.finish(log, incomplete.is_some() || has_lost_sealed)?;
         legacy::move_shifted_consumers(old, log, table, prefix)?;
         if current.deletions.purged_upto != own.purged_upto {

@@ -1,7 +1,7 @@
 //! `ActiveReaders`: tracks the fetch positions of Kafka connections, which may have no committed offset or be ahead of
 //! it.
 //!
-//! Erasure and compaction use the positions to spare records that a connection is still reading. They also show where a
+//! Compaction uses the positions to spare records that a connection is still reading. They also show where a
 //! group reads a partition for which it has committed nothing.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -52,9 +52,6 @@ pub(crate) struct ActiveReaders {
     /// The earliest leader epoch that no rollback has affected, and the id after the last record delivered to any
     /// client since that epoch began.
     delivered: Option<(i32, TransId)>,
-    /// Until this time, Kafka clients that were reading before the server restarted still count as readers, so that
-    /// they can reconnect.
-    reconnect_deadline: Option<Duration>,
 }
 
 impl ActiveReaders {
@@ -125,16 +122,5 @@ impl NamedStream {
         let mut readers = locked(&self.state.readers);
         readers.prune(self.log().clock.monotonic());
         readers.positions.values().map(|position| position.next).min()
-    }
-
-    /// Returns whether a Kafka connection still needs a record before `id`. `was_read` says whether that was so before
-    /// the server last restarted. Only the first call uses it, to give such clients time to reconnect.
-    pub(crate) fn has_reader_before(&self, id: TransId, was_read: bool) -> bool {
-        let now = self.log().clock.monotonic();
-        let mut readers = locked(&self.state.readers);
-        readers.prune(now);
-        let until =
-            *readers.reconnect_deadline.get_or_insert(if was_read { now + READER_IDLE_TIMEOUT } else { now });
-        now < until || readers.positions.values().any(|position| position.next < id)
     }
 }

@@ -60,7 +60,7 @@ pub struct Topic {
     pub partitions: u32,
     /// A client with an earlier leader epoch than this must check whether the log was truncated.
     pub first_epoch: i32,
-    /// The compacted records. Readers take them from here, even if the log still has them.
+    /// The oldest records. Readers take them from here, even if the log still has them.
     pub base: Option<Arc<Base>>,
     index: Arc<OffsetIndex>,
     pub(super) start_offsets: Option<StartOffsets>,
@@ -85,6 +85,19 @@ impl Topic {
     /// Returns whether a partition begins where the log does, and not in the base or after deleted records.
     pub fn starts_with_log(&self, partition: u32) -> bool {
         self.offsets(partition).start == self.index.start.offset(partition)
+    }
+
+    /// Returns the first offset of a partition in the log if the base has no record from `offset` on, or else `offset`.
+    pub(crate) fn past_base_gap(&self, partition: u32, offset: u64) -> u64 {
+        match &self.base {
+            Some(base)
+                if offset >= base.offsets(partition).start
+                    && base.first_id_from(partition, offset).is_none() =>
+            {
+                offset.max(base.offsets(partition).end)
+            }
+            _ => offset,
+        }
     }
 
     /// Returns the first record that readers take from the log.
@@ -207,6 +220,7 @@ impl NamedStream {
     /// `base` must have been taken after `topic`, because the log is trimmed only after a new base is in use.
     pub(super) fn with_base(&self, mut topic: Topic, base: Option<Arc<Base>>) -> Result<Topic, Error> {
         match base {
+            Some(base) if !self.is_compacted() && base.lies_within(topic.ids()) => {}
             Some(base) if base.end() >= topic.ids().start => {
                 topic.base = Some(base).filter(|base| !base.manifest.offsets.is_empty());
             }

@@ -30,8 +30,13 @@ impl NamedStream {
     pub(super) fn merge_if_due(&self) -> Result<bool, Error> {
         let Some(base) = self.load_base()? else { return self.begin_compaction_if_due() };
         let Some(due) = self.due_merge(&base)? else { return Ok(false) };
+        self.merge_and_publish(&base, &due)
+    }
+
+    /// Returns whether the merge has changed `base`.
+    pub(super) fn merge_and_publish(&self, base: &Base, due: &DueMerge) -> Result<bool, Error> {
         let generation = self.prepare_merge(due.end)?;
-        let manifest = self.merge(&base, &due)?;
+        let manifest = self.merge(base, due)?;
         if manifest == base.manifest {
             return Ok(false);
         }
@@ -42,7 +47,7 @@ impl NamedStream {
         }
         // The key map was full if the merge has ended early.
         self.request_merge(due.end);
-        self.publish_base(&base, &manifest)?;
+        self.publish_base(base, &manifest)?;
         Ok(true)
     }
 
@@ -68,21 +73,29 @@ impl NamedStream {
         Ok(generation)
     }
 
-    /// Writes the segments of the next base. Reads the new records twice: for their keys, and to copy the last ones.
+    /// Writes the segments of the next base. A compacted topic's new records are read twice: for their keys, and to copy the
+    /// last ones.
     fn merge(&self, base: &Base, due: &DueMerge) -> Result<Manifest, Error> {
         let topic = self.topic_of_log()?;
+        if base.end() < topic.ids().start && !due.is_rebuild {
+            return Err(Error::unavailable("the log was trimmed during a merge"));
+        }
+        let is_keyed = self.is_compacted();
+        let keyed_end = if is_keyed { due.end } else { base.end() };
         let pool = self.0.scratch.memory();
         let map_bytes =
-            KeyMap::bytes_for(due.end.get() - base.end().get(), pool.capacity_bytes() / POOL_DIVISOR);
+            KeyMap::bytes_for(keyed_end.get() - base.end().get(), pool.capacity_bytes() / POOL_DIVISOR);
         let _reservation = pool.reserve_blocking(map_bytes + BUFFER_BYTES);
 
         let mut keys = KeyMap::new(base.end(), map_bytes);
-        let end = self.visit_after(base, &topic, due.end, &mut |next| {
+        let after_keys = self.visit_after(base, &topic, keyed_end, &mut |next| {
             // An erased record replaces no value, just as for the readers of the log.
             let is_added = due.removals.erased.contains(next.record.id.get()) || keys.add(&next);
             Ok(if is_added { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
         })?;
 
+        // The merge ends early if the key map is full.
+        let end = if is_keyed { after_keys.id() } else { due.end };
         let is_first = base.manifest.offsets.is_empty() && base.end() >= topic.ids().start;
         let first = if is_first { Some(topic.entry_at(base.end())?) } else { None };
         let start =
@@ -93,8 +106,9 @@ impl NamedStream {
 
         let mut copy = || {
             merge.add_old_segments()?;
-            self.visit_after(base, &topic, end.id(), &mut |next| merge.add(next).map(ControlFlow::Continue))?;
-            merge.finish(&end)
+            let copied =
+                self.visit_after(base, &topic, end, &mut |next| merge.add(next).map(ControlFlow::Continue))?;
+            merge.finish(if is_keyed { &after_keys } else { &copied })
         };
         copy().inspect_err(|_| merge.discard())
     }
@@ -128,7 +142,7 @@ impl NamedStream {
         // A merge frees space, so it may use some of what appends must leave free.
         if bytes > 0 && self.state.node.store_space().is_some_and(|space| space.usable < bytes) {
             return Err(Error::unavailable(
-                "the disk of the store lacks the space for a copy of its last values",
+                "the disk of the store lacks the space for a copy of the records that its log has to keep",
             ));
         }
         Ok(())

@@ -1,6 +1,8 @@
-//! Log compaction: merges the sealed records of a topic into its [`Base`], and trims them from the log.
+//! Log compaction: merges the sealed records of a stream into its [`Base`], and trims them from the log. Only a compacted
+//! topic loses superseded records on the way. Any other stream is merged only for an erasure, and its base is deleted once
+//! retention trims the log further.
 //!
-//! Base and log together have each key's last record. The steps are ordered so that a crash keeps that:
+//! Base and log together have every record that readers are due. The steps are ordered so that a crash keeps that:
 //!
 //! 1. The stream's metadata says, in the store too, at which record compaction begins. So a lost base is noticed.
 //! 2. The log finalizes the records, so that no rollback passes the base's end.
@@ -13,10 +15,12 @@
 //! | [`schedule`] | when a merge is due, and what it removes |
 //! | [`merging`] | one merge |
 //! | [`rebuild`] | the repair of a lost or damaged base |
+//! | [`trimming`] | trims that reach into the base |
 
 mod merging;
 mod rebuild;
 mod schedule;
+mod trimming;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -49,6 +53,8 @@ const SUGGESTED_FROM_BYTES: u64 = 128 << 20;
 pub(crate) struct Compaction {
     /// The latest base, or `None` while it is unknown. It is replaced before the log is trimmed up to its end.
     base: Mutex<Option<Arc<Base>>>,
+    /// Held while the base is being replaced. Taken before the lock of the alignment.
+    merge_lock: Mutex<()>,
     progress: Mutex<Progress>,
     is_cancelled: AtomicBool,
 }
@@ -57,6 +63,8 @@ pub(crate) struct Compaction {
 struct Progress {
     /// A merge up to this record is due, however few records that are.
     wanted_end: Option<TransId>,
+    /// The base may drop the records before this one, as far as all consumers have read them.
+    released_before: u64,
     dirty: Dirty,
     /// The number of the base whose predecessors are known to be deleted.
     swept: Option<u64>,
@@ -88,8 +96,9 @@ impl NamedStream {
         let Some(from) = self.settings().base_from else { return Ok(None) };
         let table_store = self.state.table_store();
         let latest = store::latest(&table_store)?;
-        // A manifest that ends earlier is left from an earlier time as a compacted topic.
-        let manifest = latest.manifest.filter(|manifest| manifest.end > from.get());
+        // Any other manifest is left from an earlier base.
+        let manifest =
+            latest.manifest.filter(|manifest| manifest.end > from.get() && !manifest.offsets.is_empty());
         let loaded = Base::new(&table_store, latest.number, manifest.unwrap_or(Manifest::empty(from)));
 
         let mut cached = locked(&self.state.compaction.base);
@@ -104,6 +113,16 @@ impl NamedStream {
             Some(base) => Ok(Some(Arc::clone(base))),
             None => Err(Error::unavailable("the compacted records have not been read from the store yet")),
         }
+    }
+
+    /// Returns the base if it has records that precede the log. `load` is one of the two methods above.
+    pub(crate) fn base_before_log(
+        &self,
+        load: fn(&NamedStream) -> Result<Option<Arc<Base>>, Error>,
+    ) -> Result<Option<Arc<Base>>, Error> {
+        // Read first, because the log is trimmed only after a new base is in use.
+        let first = self.reader()?.first_id();
+        Ok(load(self)?.filter(|base| base.first_id() < first && first <= base.end()))
     }
 
     /// Asks for a merge up to the record `end`, however few records that are. Does not block.
@@ -153,28 +172,27 @@ impl NamedStream {
     }
 
     /// Returns whether the base has changed.
-    fn compact(&self) -> Result<bool, Error> {
+    pub(crate) fn compact(&self) -> Result<bool, Error> {
+        let _merging = locked(&self.state.compaction.merge_lock);
         self.repair_base()?;
+        if !self.is_compacted() {
+            self.delete_base_if_over()?;
+        }
         let has_merged = self.merge_if_due()?;
-        let Some(base) = self.load_base()? else { return Ok(has_merged) };
-        self.trim_before_end_of(&base)?;
-        self.sweep_before(&base)?;
-
-        let is_over = base.segments().is_empty() || base.end() < self.reader()?.first_id();
-        if is_over && !self.is_compacted() {
-            self.end_compaction(&base)?;
+        if let Some(base) = self.load_base()? {
+            self.trim_before_end_of(&base)?;
+            self.sweep_before(&base)?;
         }
         Ok(has_merged)
     }
 
-    /// Groups read the base, so only the other consumers hold the log.
+    /// Groups read the base. The other consumers hold the log, because they may be reading its files.
     fn trim_before_end_of(&self, base: &Base) -> Result<(), Error> {
         let log = self.reader()?;
         if base.end() <= log.first_id() {
             return Ok(());
         }
-        let holders = log.consumers()?.into_iter().filter(|consumer| !is_group_consumer(&consumer.name));
-        let first = holders.map(|consumer| TransId::after(consumer.position)).fold(base.end(), TransId::min);
+        let first = self.first_unread_by_others()?.map_or(base.end(), |unread| unread.min(base.end()));
         if first > log.first_id() {
             trim(
                 &self.writer_for_trim()?,
@@ -185,10 +203,17 @@ impl NamedStream {
         Ok(())
     }
 
+    /// Returns the first record that a consumer has not read which is no Kafka group.
+    fn first_unread_by_others(&self) -> Result<Option<TransId>, Error> {
+        let others =
+            self.reader()?.consumers()?.into_iter().filter(|consumer| !is_group_consumer(&consumer.name));
+        Ok(others.map(|consumer| TransId::after(consumer.position)).min())
+    }
+
     fn sweep_before(&self, base: &Base) -> Result<(), Error> {
         let progress = &self.state.compaction.progress;
         // Without a manifest, the segments in the store may be those of a base that can be restored.
-        let is_lost = base.manifest.offsets.is_empty() && base.end() < self.reader()?.first_id();
+        let is_lost = base.is_lost_before(self.reader()?.first_id());
         if locked(progress).swept != Some(base.number) && !is_lost {
             store::sweep(base)?;
             locked(progress).swept = Some(base.number);
@@ -197,10 +222,22 @@ impl NamedStream {
         Ok(())
     }
 
-    /// Deletes the base of a stream that is no longer a compacted topic. An empty manifest stays, so that the numbers
-    /// never go back.
-    fn end_compaction(&self, base: &Base) -> Result<(), Error> {
-        let empty = self.publish_base(base, &Manifest::empty(base.end()))?;
+    /// Deletes a base that the log no longer continues, or that adds nothing to it. The latter may come from a server with a
+    /// shorter log, and must not take the place of this one's. An empty manifest stays, so that the numbers never go back.
+    fn delete_base_if_over(&self) -> Result<(), Error> {
+        if self.settings().base_from.is_none() {
+            return Ok(());
+        }
+        let _aligned = self.lock_aligned()?;
+        let log = self.reader()?;
+        let first = log.first_id();
+        let is_over = |base: &Arc<Base>| base.end() < first || base.lies_within(first..log.next_id());
+        let Some(base) = self.load_base()?.filter(is_over) else { return Ok(()) };
+        if base.is_lost_before(first) {
+            let message = "the store lacks its base, so the records before its log are only in its table";
+            tracing::warn!(stream = self.name(), "{message}");
+        }
+        let empty = self.publish_base(&base, &Manifest::empty(TransId::FIRST))?;
         store::sweep(&empty)?;
         self.state.update_metadata(|metadata, now_ms| metadata.set(BASE_FROM, None, now_ms))?;
         self.state.compaction.forget_base();

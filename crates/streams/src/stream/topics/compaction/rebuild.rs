@@ -12,6 +12,7 @@ use crate::base::{Base, Manifest};
 use crate::error::Error;
 use crate::log::index_entry::IndexEntry;
 use crate::metadata::settings::{LOG_COMPACTION, REBUILD};
+use crate::stream::topics::compaction::schedule::DueMerge;
 use crate::stream::topics::topic::{Topic, Visit};
 use crate::stream::{NamedStream, rows};
 
@@ -31,6 +32,9 @@ impl NamedStream {
         let (Some(base), Some(from)) = (self.load_base()?, self.settings().base_from) else { return Ok(()) };
         let (intact, damage) = if is_suspect { check_segments(&base)? } else { (Vec::new(), None) };
         let (first, damage) = match damage {
+            Some(damage) if !self.is_compacted() && base.end() >= first_in_log => {
+                return self.refill_base(&base, &intact, &damage);
+            }
             Some(damage) => (from, damage),
             None if base.end() < first_in_log && self.is_compacted() => {
                 (base.end(), format!("the store lacks the compacted records from {} on", base.end()))
@@ -61,6 +65,25 @@ impl NamedStream {
             self.publish_base(&base, &self.manifest_of_remains(&base, kept, from)?)?;
         }
         Ok(())
+    }
+
+    /// Replaces the segments from the first damaged one on by the table's rows. Without log compaction, a missing row
+    /// changes no other record's meaning.
+    fn refill_base(&self, base: &Base, intact: &[Segment], damage: &str) -> Result<(), Error> {
+        tracing::warn!(
+            stream = self.name(),
+            damage,
+            "the records before its log are being rebuilt from its table"
+        );
+        let segments: Vec<Segment> =
+            base.segments().iter().take_while(|it| intact.contains(it)).cloned().collect();
+        let end = base.segments().get(segments.len()).map_or(base.end(), Segment::first_id);
+        let range = |(partition, next)| (base.offsets(partition).start, next);
+        let offsets = (0..).zip(base.offsets_from(end)?).map(range).collect();
+        let remains =
+            Base::new(&self.state.table_store(), base.number, Manifest { end: end.get(), offsets, segments });
+        let due = DueMerge { end: base.end(), removals: self.removals(None), is_rebuild: true };
+        self.merge_and_publish(&remains, &due).map(drop)
     }
 
     /// Withdraws the operator's confirmation, which does not cover later damage.

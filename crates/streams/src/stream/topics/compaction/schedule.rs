@@ -49,6 +49,8 @@ pub(super) struct DueMerge {
     /// It takes the records from the base's end up to this one, which may be none.
     pub(super) end: TransId,
     pub(super) removals: Removals,
+    /// Whether it may read the table's rows in the place of records that the log lacks.
+    pub(super) is_rebuild: bool,
 }
 
 impl NamedStream {
@@ -57,16 +59,27 @@ impl NamedStream {
         if base.end() < first_in_log && !self.is_compacted() {
             return Ok(None);
         }
-        let (age_max, bytes_max) = self.retention_limits();
+        let (age_max, mut bytes_max) = self.retention_limits();
         let mut removals = self.removals(age_max);
+        // Like the log, such a base is cut at a file, which needs no rewrite.
+        if let Some(bytes) = bytes_max.take_if(|_| !self.is_compacted())
+            && base.seek_size(bytes) > base.first_id()
+        {
+            removals.expired_before_id = removals.expired_before_id.max(base.seek_size(bytes).get());
+        }
         let age_with_slack =
             age_max.map(|age| milliseconds(age).saturating_add(milliseconds(age) / RETENTION_SLACK));
         let overdue_before_ms = age_with_slack.map_or(0, |age_ms| removals.now_ms.saturating_sub(age_ms));
         let overdue_bytes = bytes_max.map_or(u64::MAX, |bytes| bytes.saturating_add(bytes / RETENTION_SLACK));
 
+        let wanted = locked(&self.state.compaction.progress).wanted_end;
         let mut end = base.end();
-        if end < first_in_log {
+        let is_rebuild = end < first_in_log;
+        if is_rebuild {
             end = first_in_log;
+        } else if !self.is_compacted() {
+            let unsealed = self.first_unsealed()?;
+            end = wanted.filter(|wanted| (end..=unsealed).contains(wanted)).unwrap_or(end);
         } else if self.settings().is_log_compacted {
             let mergeable = self.first_unmergeable(age_max)?.max(end);
             // A base stays above the size limit only while a group holds it, and then no merge helps.
@@ -75,7 +88,6 @@ impl NamedStream {
             let due_before_ms =
                 overdue_before_ms.min(removals.now_ms.saturating_sub(milliseconds(OVERDUE_MIN)));
             let dirty = self.count_dirty(end, mergeable, bytes_due)?;
-            let wanted = locked(&self.state.compaction.progress).wanted_end;
             if dirty.bytes >= bytes_due
                 || dirty.first_ms.is_some_and(|first_ms| first_ms < due_before_ms)
                 || wanted.is_some_and(|wanted| end < wanted && wanted <= mergeable)
@@ -100,7 +112,8 @@ impl NamedStream {
             return Ok(None);
         }
         removals.first_unread = self.first_unread_offsets()?;
-        Ok(Some(DueMerge { end, removals }))
+        removals.first_unread_id = self.first_unread_by_others()?.map_or(u64::MAX, TransId::get);
+        Ok(Some(DueMerge { end, removals, is_rebuild }))
     }
 
     /// Returns the age and the size at which records leave the topic.
@@ -115,24 +128,30 @@ impl NamedStream {
         (age_max, bytes_max)
     }
 
-    fn removals(&self, age_max: Option<Duration>) -> Removals {
+    pub(super) fn removals(&self, age_max: Option<Duration>) -> Removals {
         let now_ms = self.state.node.now_ms();
         let before_ms = |age| now_ms.saturating_sub(milliseconds(age));
         let deletions = self.state.deletions();
+        let released_before =
+            if self.is_compacted() { 0 } else { locked(&self.state.compaction.progress).released_before };
         Removals {
             erased: deletions.erased,
             now_ms,
             tombstones_before_ms: before_ms(self.settings().tombstone_retention),
             expired_before_ms: age_max.map_or(0, before_ms),
-            expired_before_id: deletions.purged_upto + 1,
+            expired_before_id: released_before.max(deletions.purged_upto + 1),
             ..Removals::default()
         }
+    }
+
+    fn first_unsealed(&self) -> Result<TransId, Error> {
+        Ok(TransId::after(self.reader()?.consumer_status(SEALER)?.and_then(|sealer| sealer.position)))
     }
 
     /// Returns the first record that is unsealed, too young, or still ahead of a connection.
     fn first_unmergeable(&self, age_max: Option<Duration>) -> Result<TransId, Error> {
         let log = self.reader()?;
-        let unsealed = TransId::after(log.consumer_status(SEALER)?.and_then(|sealer| sealer.position));
+        let unsealed = self.first_unsealed()?;
         let now = self.log().clock.wall();
         let first_younger_than = |age: Duration| match now.checked_sub(age) {
             Some(time) => Ok::<_, Error>(log.seek_time(time)?.unwrap_or(unsealed)),

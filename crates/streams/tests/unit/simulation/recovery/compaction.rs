@@ -6,12 +6,13 @@ use host::locked;
 use rtrans::TransId;
 
 use super::run::Run;
+use super::view::View;
 use crate::Truncate;
 use crate::simulation::bucket::Fault;
 use crate::simulation::machine::run_task_step;
 
 impl Run {
-    /// Merges all sealed records, unless a fault prevents it.
+    /// Merges all sealed records, or only those that an erasure needs merged, unless a fault prevents it.
     pub(super) fn compact(&mut self) {
         match self.random.below(6) {
             0 => self.machine.disk.full_from(self.machine.disk.calls() + 1 + self.random.below(20)),
@@ -19,7 +20,11 @@ impl Run {
             2 => *locked(&self.client.fault) = Some((self.random.below(12), Fault::ResponseLost)),
             _ => {}
         }
-        self.merge();
+        if self.setup.is_compacted {
+            self.merge();
+        } else {
+            (1..=2).for_each(|task| run_task_step(&self.stream(), task));
+        }
         *locked(&self.client.fault) = None;
         self.machine.disk.capacity(1 << 40);
 
@@ -36,6 +41,19 @@ impl Run {
         self.world.time.advance(Duration::from_secs(11));
         stream.request_merge(TransId::after(TransId::new(self.model.current.view.last_sealed)));
         run_task_step(&stream, 2);
+    }
+
+    /// Checks that an erasure has taken no other record from any reader, nor moved it.
+    pub(super) fn assert_other_records_stay(&self, before: &View) {
+        let after = &self.model.current.view;
+        for (uid, record) in before.log.iter().filter(|_| !self.setup.is_compacted) {
+            if !self.model.erasable.contains(uid) && !self.model.deleted.contains(uid) {
+                assert_eq!(
+                    (after.log.get(uid), after.offsets.get(uid)),
+                    (Some(record), before.offsets.get(uid))
+                );
+            }
+        }
     }
 
     /// Checks a topic whose records are all sealed and merged, and whose erasures were published.

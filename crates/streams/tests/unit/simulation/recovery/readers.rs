@@ -102,7 +102,9 @@ impl Run {
         let offsets = self.group_offsets();
         let position = self.status(reader).position.map_or(0, TransId::get);
         let view = &self.model.current.view;
-        let mut records = in_order(if reader == Reader::Group { &view.log } else { &view.physical });
+        let mut tailed = view.table.clone();
+        tailed.retain(|uid, record| view.tailed.contains(&record.id) && view.offsets.contains_key(uid));
+        let mut records = in_order(if reader == Reader::Group { &view.log } else { &tailed });
         records.retain(|(uid, record)| match reader {
             Reader::Consumer => record.id > position,
             Reader::Group => view.offsets[uid] >= offsets[&record.partition],

@@ -125,7 +125,7 @@ impl Run {
         for (operation, weight) in WEIGHTS {
             let is_possible = match operation {
                 Operation::Replicate | Operation::Withhold => self.setup.has_journal(),
-                Operation::Compact => self.setup.has_base,
+                Operation::Compact => self.setup.has_base || !self.setup.is_compacted,
                 Operation::DropOrAuto => !self.setup.is_compacted,
                 Operation::Evolve | Operation::PinOrAuto => self.setup.has_schemas,
                 Operation::DeleteRecords => self.setup.has_schemas && !self.setup.is_compacted,
@@ -206,7 +206,11 @@ impl Run {
         if self.bucket.below("_journal") != journal {
             self.model.unreplicated.clear();
         }
+        let before = self.model.current.view.clone();
         self.model.check_step(self.setup, self.view(), &sent);
+        if matches!(operation, Operation::Erase | Operation::Maintain | Operation::Compact) {
+            self.assert_other_records_stay(&before);
+        }
         self.assert_nothing_skipped();
         self.assert_definitions();
         self.edit_definitions();

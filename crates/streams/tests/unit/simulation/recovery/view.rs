@@ -1,12 +1,13 @@
 //! `View`: what the readers of a stream's log and table see at one moment.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use rtrans::{RecordRef, TransId};
 use sealer::Envelope;
 
-use crate::NamedStream;
 use crate::simulation::machine::World;
+use crate::{Error, NamedStream, ReadSpec, StartPosition};
 
 /// Records by their uid, a number that the client puts into each one.
 pub(super) type Records = BTreeMap<u64, Record>;
@@ -25,8 +26,10 @@ pub(super) struct Record {
 pub(super) struct View {
     /// What Kafka clients get: the base, and the log after it.
     pub(super) log: Records,
-    /// What other consumers get.
+    /// What the log itself has.
     pub(super) physical: Records,
+    /// The ids that other consumers get.
+    pub(super) tailed: BTreeSet<u64>,
     /// The id after the last record that was merged into the base.
     pub(super) base_end: u64,
     /// The offset under which Kafka clients get each uid of the log.
@@ -45,6 +48,10 @@ pub(super) struct View {
 impl View {
     pub(super) fn of(world: &World, stream: &NamedStream) -> View {
         let mut view = read_log(stream);
+        view.tailed = tail(stream);
+        for record in view.log.values() {
+            assert!(view.tailed.contains(&record.id), "only Kafka clients get {record:?}");
+        }
         // A snapshot may lack the newest chunks until the next poll.
         stream.outputs()[0].refresh().expect("the table cannot be loaded");
         view.last_sealed = world.block_on(stream.snapshot()).unwrap().last_sealed();
@@ -133,6 +140,20 @@ fn read_log(stream: &NamedStream) -> View {
         }
     }
     view
+}
+
+fn tail(stream: &NamedStream) -> BTreeSet<u64> {
+    let (mut reader, _) =
+        stream.read(&ReadSpec { after: None, consumer: None, start: StartPosition::First }).unwrap();
+    let mut ids = BTreeSet::new();
+    loop {
+        match reader.next_announced(Duration::ZERO, &mut |_| {}) {
+            Ok(Some(record)) => assert!(ids.insert(record.id.get()), "record {} is read twice", record.id),
+            Ok(None) => return ids,
+            Err(Error::Log(rtrans::Error::Corrupt(_))) => {}
+            Err(error) => panic!("a consumer fails: {error}"),
+        }
+    }
 }
 
 /// Returns a record's uid with the record.
