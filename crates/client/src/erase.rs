@@ -159,7 +159,7 @@ pub(crate) async fn erase(
     as_of: Option<Place>,
 ) -> CommandResult<WithJson<ErasingReport>> {
     let mut batches = records.batches(ERASED_MAX);
-    let mut report = erase_batch(client, name, &batches.next().unwrap_or_default(), as_of).await?;
+    let mut report = erase_batch(client, name, &batches.next().unwrap_or_default(), as_of, &[]).await?;
     for batch in batches {
         if let Some(reason) = &report.parsed.failure {
             let message = format!("only some of the rows were erased: {reason}");
@@ -167,7 +167,7 @@ pub(crate) async fn erase(
                 CommandError::new(Exit::Incomplete, message).hint("fix the cause, and run the command again")
             );
         }
-        report = erase_batch(client, name, &batch, as_of).await.map_err(|failure| {
+        report = erase_batch(client, name, &batch, as_of, &[]).await.map_err(|failure| {
             let first = batch.first().copied().unwrap_or_default();
             let message = format!(
                 "only the rows before record {first} were erased; from there on, {}",
@@ -197,15 +197,17 @@ async fn note_widened_columns(client: &ApiClient, name: &str, records: &RecordSe
     }
 }
 
-async fn erase_batch(
+/// Returns once the records have left table and log, unless something prevents that.
+pub(crate) async fn erase_batch(
     client: &ApiClient,
     name: &str,
     records: &[u64],
     as_of: Option<Place>,
+    flags: &[(&str, &str)],
 ) -> CommandResult<WithJson<ErasingReport>> {
     let mut meter = ProgressMeter::new(&client.notes, "erasing");
     loop {
-        let mut report: WithJson<ErasingReport> = post_erasure(client, name, records, as_of, &[]).await?;
+        let mut report: WithJson<ErasingReport> = post_erasure(client, name, records, as_of, flags).await?;
         let opened_ms = report.parsed.opened_ms;
         // Poll until the erased records have left the table and also the log, which usually drops them right
         // afterwards.

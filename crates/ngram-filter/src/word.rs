@@ -37,6 +37,11 @@ impl Word {
             || (text.contains('\\') && text.contains('"') && self.is_plainly_in(&unescape(text)))
     }
 
+    /// Returns a text with an ellipsis wherever it has the value, even within a word.
+    pub fn redact(&self, text: &str) -> String {
+        self.pattern.replace_all(text, "…").into_owned()
+    }
+
     fn is_plainly_in(&self, text: &str) -> bool {
         let mut from = 0;
         while let Some(found) = self.pattern.find_at(text, from) {

@@ -102,7 +102,9 @@ pub use write::definitions::EditDefinitions;
 pub use write::log::{DeleteRecords, OverrideLogRetention};
 pub use write::sources::{FileLabel, LabelSources, LabelUpdate, ListSources, Source, SourceList};
 pub use write::streams::{Create, Remove, RemoveById, UpdateSettings};
-pub use write::tables::{AcceptLoss, CancelPins, EnsureSchema, Erase, IndexChunk, PurgeLog, Resume};
+pub use write::tables::{
+    AcceptLoss, CancelPins, EnsureSchema, Erase, IndexChunk, PurgeLog, Resume, ScrubLog,
+};
 pub use write::{Backoff, Change, Preconditions, Target, WritePermit};
 
 #[cfg(test)]

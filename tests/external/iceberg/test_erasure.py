@@ -106,6 +106,9 @@ def test_an_erased_record_stays_unreadable_after_a_failover(members: list[Member
     standby.until_role("owner")
     assert [line["id"] for line in standby.lines("a")] == [1, 3]
     assert offsets_by_kcat(standby.kafka, "a") == [0, 2]
+    standby.ask("/v1/streams/a/consumers/slow?position=3", method="PUT")
+    until(lambda: standby.ask("/v1/streams/a/erasures")["in_log"] == 0, "the other records have moved to the base")
+    assert [line["id"] for line in standby.lines("a")] == [1, 3]
 
 
 def test_foreign_objects_in_a_bucket_are_never_deleted(members: list[Member]) -> None:

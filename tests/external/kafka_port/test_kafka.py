@@ -193,7 +193,7 @@ def test_a_token_is_the_password_and_has_its_scopes_over_tls(idle: Daemon) -> No
     words = ["openssl", "req", "-x509", "-nodes", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-subj", "/CN=localhost"]
     subprocess.run([*words, "-addext", "subjectAltName=DNS:localhost", "-keyout", key, "-out", certificate], check=True, capture_output=True)
     assert "--http-token" in idle.run("serve", idle.place / "data", "--kafka", "0.0.0.0:9092", code=2).stderr
-    tokens = idle.file("tokens", f"{WRITER} append\n{READER} read\n".encode())
+    tokens = idle.file("tokens", f"{WRITER} append\n{READER} read\n{READER}-2 name=other read\n".encode())
     idle.serve("--kafka", "0.0.0.0:9092", "--kafka-advertised", "localhost:9092", "--http-token", tokens, "--tls-cert", certificate, "--tls-key", key)
 
     def using(token: str) -> dict[str, object]:
@@ -215,6 +215,9 @@ def test_a_token_is_the_password_and_has_its_scopes_over_tls(idle: Daemon) -> No
         assert [one.value() for one in take(consumer, 1)] == [b"1"]
         assert consumer.get_watermark_offsets(TopicPartition("t", 0)) == (0, 1)
         assert [broker.host for broker in consumer.list_topics().brokers.values()] == ["localhost"]
+        # The group has committed nothing yet.
+        with member("g", "t", **using(f"{READER}-2")) as intruder:
+            assert intruder.poll(RUN_SECONDS_MAX).error().name() == "GROUP_AUTHORIZATION_FAILED"
     with member("g", "t", **using(WRITER)) as consumer:
         assert consumer.poll(RUN_SECONDS_MAX).error().name() == "GROUP_AUTHORIZATION_FAILED"
     admin = AdminClient(using(READER))

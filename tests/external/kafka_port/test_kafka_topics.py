@@ -139,21 +139,18 @@ def test_a_reader_goes_back_with_its_log(idle: Daemon, partitions: int) -> None:
         assert [n for _, _, n in places(take(consumer, 10))] == list(range(10, 20))
 
 
-def test_an_erasure_waits_for_a_reader_and_says_what_leaves(daemon: Daemon) -> None:
+def test_a_reader_and_a_new_group_get_every_record_that_an_erasure_has_spared(daemon: Daemon) -> None:
     send("t", *numbered(range(1000), 1000))
     with reading({0: 0}, **{"queued.max.messages.kbytes": 20, "max.partition.fetch.bytes": 20_000, "fetch.queue.backoff.ms": 10}) as consumer:
         take(consumer, 10)
-        erased = daemon.run("stream", "erase", "t", "--yes", stdin=b"1000")
-        assert "999 other records" in erased.stderr and "a Kafka client that is reading" in erased.stdout
-        assert [one.offset() for one in take(consumer, 989)] == list(range(10, 999))
-    until(lambda: daemon.ask("/v1/streams/t/erasures")["in_log"] == 0, "the record has left the log")
-    send("t", *numbered(range(1000), 1000))
-    with reading({0: 1000}, **{"queued.max.messages.kbytes": 20, "max.partition.fetch.bytes": 20_000}) as consumer:
-        take(consumer, 10)
-        daemon.run("stream", "erase", "t", "--yes", stdin=b"2000")
-        daemon.kill()
+        daemon.run("stream", "erase", "t", "--yes", stdin=b"500")
+        assert daemon.ask("/v1/streams/t/erasures")["in_log"] == 0
+        spared = [offset for offset in range(1000) if offset != 499]
+        assert [one.offset() for one in take(consumer, 989)] == spared[10:]
+    daemon.kill()
     daemon.serve()
-    until(lambda: daemon.ask("/v1/streams/t/erasures")["log_waits_for"], "the erasure waits for the reader to come back")
+    with member("new", "t") as consumer:
+        assert [one.offset() for one in take(consumer, 999)] == spared
 
 
 def test_a_group_keeps_the_partitions_in_which_it_has_no_offset_yet(daemon: Daemon) -> None:
@@ -162,9 +159,10 @@ def test_a_group_keeps_the_partitions_in_which_it_has_no_offset_yet(daemon: Daem
     send("t", {"partition": 0, "value": b"{}"})
     with reading({}) as consumer:
         consumer.commit(offsets=[TopicPartition("t", 0, 1)], asynchronous=False)
-        assert "kafka.g" in daemon.run("stream", "erase", "t", "--yes", stdin=b"2").stdout
+        daemon.run("stream", "erase", "t", "--yes", stdin=b"2")
+        assert "kafka.g" in daemon.ask("/v1/streams/t/trim?before=3", 409, "POST")["detail"]
         consumer.commit(offsets=[TopicPartition("t", 1, 1)], asynchronous=False)
-    until(lambda: daemon.ask("/v1/streams/t/erasures")["in_log"] == 0, "the record has left the log")
+    assert daemon.ask("/v1/streams/t/trim?before=3", 200, "POST")["records_removed"] == 1
 
 
 def test_many_topics_with_short_names_are_listed(daemon: Daemon) -> None:

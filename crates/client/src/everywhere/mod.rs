@@ -22,12 +22,15 @@ use rtrans::Place;
 use serde::Serialize;
 
 use crate::client::ApiClient;
-use crate::erase::{erase, last_place, validate_ids};
+use crate::erase::{erase, erase_batch, last_place, validate_ids};
 use crate::everywhere::search::{Matches, Needle, search};
 
 const VALUE_BYTES_MAX: usize = 4096;
 
-const NOT_SEARCHED: [&str; 2] = [
+const COPY: &str = "copy the stream under other names, and remove it";
+
+const NOT_SEARCHED: [&str; 3] = [
+    "files that retention or a dropped column has replaced, until their grace period ends",
     "the value within longer words, or in another encoding, such as Base64, %40 for @, or a binary format without a schema",
     "a single log and the tables of plans, other namespaces, and the texts of views, alert rules and schemas",
 ];
@@ -120,18 +123,21 @@ async fn erase_all(client: &ApiClient, found: Vec<Searched>, needle: &Needle) ->
     let mut erased = Vec::new();
     let mut failures = Vec::new();
     for (name, searched) in found {
-        let Some((matches, before)) = searched.ok().filter(|(matches, _)| !matches.records.is_empty()) else {
-            continue;
-        };
+        let Ok((matches, before)) = searched else { continue };
         let records = &matches.records;
-        match async {
-            erase(client, &name, records, validate_ids(client, &name, records, before).await?).await
-        }
-        .await
-        {
-            Ok(_) => erased.push(StreamMatches::new(&name, &matches, needle)),
-            Err(failure) => failures.push(describe(&name, &failure, needle)),
-        }
+        let erasing = async {
+            if !records.is_empty() {
+                erase(client, &name, records, validate_ids(client, &name, records, before).await?).await?;
+                erased.push(StreamMatches::new(&name, &matches, needle));
+            }
+            // Those bytes cannot be searched, and nobody needs them.
+            if matches.hidden_upto > 0 {
+                erase_batch(client, &name, &[], None, &[("scrub-upto", &matches.hidden_upto.to_string())])
+                    .await?;
+            }
+            Ok(())
+        };
+        failures.extend(erasing.await.err().map(|failure| describe(&name, &failure, needle)));
     }
 
     let found = search_all(client, needle).await?;
@@ -146,7 +152,7 @@ async fn erase_all(client: &ApiClient, found: Vec<Searched>, needle: &Needle) ->
             .pending_lines()
             .into_iter()
             .chain(progress.failure)
-            .map(|line| format!("{name}: {line}"));
+            .map(|line| format!("{}: {line}", needle.word.redact(name)));
         if is_stuck { receipt.left.extend(lines) } else { receipt.waiting.extend(lines) }
     }
     Ok(receipt)
@@ -154,14 +160,14 @@ async fn erase_all(client: &ApiClient, found: Vec<Searched>, needle: &Needle) ->
 
 fn describe(stream: &str, failure: &CommandError, needle: &Needle) -> String {
     let hint = failure.hint.as_ref().map_or_default(|hint| format!("; {hint}"));
-    format!("{stream}: {}{hint}", failure.message).replace(&needle.text, "…")
+    needle.word.redact(&format!("{stream}: {}{hint}", failure.message))
 }
 
 impl StreamMatches {
     fn new(stream: &str, matches: &Matches, needle: &Needle) -> StreamMatches {
-        let named = |(column, count): (&String, &u64)| (column.replace(&needle.text, "…"), *count);
+        let named = |(column, count): (&String, &u64)| (needle.word.redact(column), *count);
         StreamMatches {
-            stream: stream.to_owned(),
+            stream: needle.word.redact(stream),
             records: matches.records.len(),
             columns: matches.columns.iter().map(named).collect(),
         }
@@ -184,9 +190,15 @@ impl Receipt {
                     erased.extend(
                         (!matches.records.is_empty()).then(|| StreamMatches::new(name, matches, needle)),
                     );
-                    left.extend(matches.is_in_column_name.then(|| {
-                        format!("{name}: the value is the name of a column; pin the object that has this key as json")
-                    }));
+                    let shown = needle.word.redact(name);
+                    if matches.is_in_column_name {
+                        left.push(format!(
+                            "{shown}: the value is the name of a column; pin the object that has this key as json, or else {COPY}"
+                        ));
+                    }
+                    if needle.word.is_in(name) {
+                        left.push(format!("{shown}: the value is the name of this stream; {COPY}"));
+                    }
                 }
                 Err(failure) => left.push(describe(&format!("{name} was not searched"), failure, needle)),
             }

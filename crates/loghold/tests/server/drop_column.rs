@@ -221,8 +221,16 @@ fn a_purged_field_stays_out_of_the_log_until_its_drop_ends() {
     server.append("t", format!("{}\n{{\"n\": 3}}\n", with_secret(2)));
     kafka.produce(&[(1, batch([with_secret(4), "a line".to_owned()], 1))]);
     let truncated = with_secret(5).replace("}}", "");
-    for value in [truncated.clone(), format!("{{}} {}", with_secret(5)), format!("\x01\x02\x03{SECRET}")] {
-        assert!(kafka.try_produce(&[(1, batch([&value], 1))])[0].is_err(), "{value}");
+    let texts = [
+        truncated,
+        format!("{{}} {}", with_secret(5)),
+        format!("[1,{}", with_secret(5)),
+        format!("e-mail={SECRET}"),
+    ];
+    let binary =
+        [&b"\x81\xa4"[..], b"\x0a\x10", b"\0\0\0\0\x07"].map(|start| [start, SECRET.as_bytes()].concat());
+    for value in texts.map(String::into_bytes).into_iter().chain(binary) {
+        assert_eq!(kafka.try_produce(&[(1, batch([&value], 1))]), [Err(87)], "{}", value.escape_ascii());
     }
     let stripped = |n: u64| json!({"n": n, "user": {"city": "Oslo"}}).to_string().into_bytes();
     wait_until("no file has the value", || server.files_with_secret("data").is_empty());

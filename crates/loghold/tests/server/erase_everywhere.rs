@@ -64,6 +64,28 @@ fn a_value_leaves_every_stream_and_file_and_longer_words_stay() {
 }
 
 #[test]
+fn a_value_leaves_binary_keys_and_the_parts_of_a_log_that_nobody_reads() {
+    let server = TestServer::start(SHORT_GRACE);
+    server.kafka().create_topic(1, "delete");
+    produce(&server, &format!("\0\0\0\x0f{SECRET}"), "a");
+    produce(&server, "b", &format!("\x01{}", SECRET.to_uppercase()));
+    let person = json!({"n": 1, "mail": SECRET}).to_string();
+    server.request("POST", "/v1/streams/trimmed/records").body(format!("{person}\n{{}}")).expect(201);
+    server.append("hidden", "{}");
+    server.request("POST", "/v1/streams/hidden/records?table-only=true").body(&person).expect(201);
+    server.wait_sealed();
+    server.trim("trimmed", 2);
+    for stream in ["trimmed", "hidden"] {
+        server.run(&format!("stream drop-column {stream} mail --yes"));
+    }
+
+    let receipt = server.run(&erase(SECRET, "--yes")).json();
+    assert_eq!(pluck(&receipt["erased"], "columns"), json!([{"_headers": 1, "_key": 1}]));
+    wait_until("no file has the value", || server.files_with_secret("data").is_empty());
+    assert_eq!(["trimmed", "hidden"].map(|stream| server.record_ids(stream)), [json!([2]), json!([1])]);
+}
+
+#[test]
 fn a_number_is_found_in_numeric_columns_but_is_no_record_id() {
     let server = TestServer::start("");
     server
@@ -99,6 +121,17 @@ fn whatever_the_server_still_holds_is_named_and_fails_the_command() {
         server.get("/v1/streams/held/erasures").expect(200).json()["in_log"] == 0
     });
     assert_eq!(pluck(&server.run(&erase(SECRET, "--yes")).json()["erased"], "stream"), json!(["keyed", "t"]));
+}
+
+#[test]
+fn a_receipt_lacks_the_value_even_if_a_stream_or_a_pin_is_named_after_it() {
+    let server = TestServer::start("");
+    server.append("dora", r#"{"name":"Dora"}"#);
+    server.append("s", r#"{"DORA":1}"#);
+    server.run("stream drop-column s DORA --yes");
+    let output = server.spawn(&erase("Dora", "--yes")).exit(4);
+    assert_eq!(output.json()["left"].as_array().unwrap().len(), 2);
+    assert!(!output.stdout.to_lowercase().contains("dora"), "{}", output.stdout);
 }
 
 #[test]

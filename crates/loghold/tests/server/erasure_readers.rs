@@ -69,7 +69,7 @@ fn every_reader_keeps_the_other_records_with_their_bytes_and_places() {
     assert_eq!((read(&server, "consumer=new"), lag(&server, "new")), (json!([4, 5]), json!(2)));
     assert_eq!(read(&server, "from=2"), json!([3, 4, 5]));
     assert_eq!(read(&server, "start=1h"), json!([1, 3, 4, 5]));
-    assert_eq!(server.kafka().committed("behind", 2), [0, 0]);
+    assert_eq!((server.kafka().committed("behind", 2), lag(&server, "kafka.behind")), (vec![0, 0], json!(4)));
     server.assert_healthy();
 }
 
@@ -125,7 +125,8 @@ fn a_damaged_segment_is_rebuilt_from_the_table() {
         kafka.send(0, [round + 3]);
         server.erase("t", if round == 0 { 1 } else { 4 });
     }
-    server.write(&segments(&server)[1], "damaged");
+    let intact = segments(&server).pop().unwrap();
+    server.write(&segments(&server)[0], "damaged");
     wait_until("the base is whole again", || {
         let response = server.get("/v1/streams/t/records").try_send();
         response.is_ok_and(|response| pluck(&response.rows(), "id") == json!([2, 3, 5, 6]))
@@ -134,4 +135,21 @@ fn a_damaged_segment_is_rebuilt_from_the_table() {
         [0, 1].map(|partition| kafka.numbers(partition, 0)),
         [vec![(0, 3), (1, 13)], vec![(1, 2), (3, 12)]]
     );
+    assert!(server.exists(&intact));
+}
+
+#[test]
+fn a_damaged_segment_whose_rows_lack_a_column_is_given_up_only_with_consent() {
+    let server = TestServer::start(SEAL_AT_ONCE);
+    for erased in [2, 4] {
+        server.append("t", json!([{"n": 1, "m": 1}, {"n": 2}]).to_string());
+        server.erase("t", erased);
+    }
+    server.run("stream drop-column t m --yes");
+    server.write(&segments(&server)[0], "damaged");
+    drop(server.get("/v1/streams/t/records").try_send());
+    server.wait_conditions(&["upkeep_failing"]);
+    server.follow_hints(text(&server.conditions()[0]["what"]));
+    server.wait_conditions(&[]);
+    assert_eq!(server.record_ids("t"), json!([3]));
 }

@@ -48,9 +48,10 @@ fn a_partition_without_a_commit_is_kept_from_where_a_member_fetches() {
     assert_eq!(fetcher.numbers(1, 1), []);
     kafka.commit("g", &[(0, 1)], "");
     assert_eq!(kafka.committed("g", 2), [1, -1]);
-    server.erase("t", 2);
     drop(fetcher);
-    wait_until("the log drops the erased record", || kafka.list_offsets(&[(0, EARLIEST)]) == [1]);
+    server.wait_sealed();
+    server.trim("t", 3);
+    assert_eq!(kafka.list_offsets(&[(0, EARLIEST)]), [1]);
 
     // A record that was fetched, but not committed, is still needed.
     kafka.send(1, [3]);

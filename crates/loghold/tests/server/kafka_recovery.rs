@@ -217,6 +217,6 @@ fn a_stored_base_and_a_stored_consumer_group_are_read() {
     let mut kafka = server.kafka();
     assert_eq!([kafka.numbers(0, 0), kafka.numbers(1, 0)], [[(2, 4)], [(1, 3)]]);
     assert_eq!(kafka.send(1, [5]), 3);
-    assert_eq!(server.record_ids("t"), json!([7]));
+    assert_eq!(server.record_ids("t"), json!([4, 5, 7]));
     assert_eq!(kafka.try_commit("g", &[(0, 3)], ""), [UNKNOWN_MEMBER_ID]);
 }

@@ -64,7 +64,8 @@ fn tail_explains_why_it_prints_nothing() {
     assert_eq!(server.run("tail a").stderr, "");
     assert_eq!(server.run("tail a -n 0").stderr, "");
     server.erase("a", 2);
-    wait_until("the log is empty", || server.run("tail a").stdout.is_empty());
+    server.trim("a", 3);
+    assert_eq!(server.run("tail a").stdout, "");
     assert_contains(server.run("tail a").stderr, "the table has 1 row");
 }
 

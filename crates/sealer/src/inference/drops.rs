@@ -9,11 +9,11 @@
 use std::cell::Cell;
 
 use rtrans::{Record, TypeNo};
-use text_fields::{Edit, Splice, offset_in};
+use text_fields::{Edit, LineFormat, Splice, offset_in};
 
 use crate::inference::choice::Parser;
 use crate::inference::envelopes::unframed;
-use crate::inference::lines::{as_text, is_line, relocate_to_json, relocate_to_record, repaired};
+use crate::inference::lines::{as_text, is_framed, is_line, relocate_to_json, relocate_to_record, repaired};
 use crate::inference::names::TEXT;
 use crate::inference::pins::{Pin, keys_of};
 use crate::inference::tree::{PastDrop, Shape};
@@ -149,12 +149,8 @@ impl Purge {
             let reason = has_value.then_some("its Avro or Protobuf value has the field").or(obstacle.get());
             return reason.map_or(Ok(None), Err);
         }
-        if opens_object(json) {
-            if is_line(json, false) {
-                return Err(NOT_JSON);
-            }
-        } else if !json.is_empty() && as_text(json).is_none() {
-            return Err("it is binary, or too long for a line");
+        if !json.is_empty() && is_line(json, false) {
+            self.check_line(json)?;
         }
 
         let stripped = self.0.strip_value(value, envelope.is_some(), &obstacle);
@@ -165,6 +161,23 @@ impl Purge {
         let mut bytes = Vec::new();
         Envelope { value: Some(value), ..envelope }.write(&mut bytes);
         Ok(Some(bytes))
+    }
+
+    /// Fails if a value that is no JSON object or list may have a purged field that no pin removes.
+    fn check_line(&self, value: &[u8]) -> Result<(), &'static str> {
+        const BINARY: &str = "it is binary, or too long for a line";
+        let Purge(filter) = self;
+        if opens_object(value) {
+            return Err(NOT_JSON);
+        }
+        as_text(value).filter(|_| !is_framed(value)).ok_or(BINARY)?;
+        let is_parsed = matches!(&filter.parser, Some(Parser::Line(format)) if filter.has_field_of(format));
+        if is_parsed || filter.field(TEXT).is_some_and(|text| text.is_dropped) {
+            return Ok(());
+        }
+        let is_binary = |character: char| character.is_ascii_control() && !"\t\n\r\x1b".contains(character);
+        let line = str::from_utf8(value).ok().filter(|line| !line.contains(is_binary)).ok_or(BINARY)?;
+        if filter.is_named_in(line) { Err("it is text that names the field") } else { Ok(()) }
     }
 }
 
@@ -195,6 +208,18 @@ impl Filter {
 
     fn field(&self, key: &str) -> Option<&Filter> {
         self.fields.iter().find(|(field_key, _)| field_key == key).map(|(_, filter)| filter)
+    }
+
+    fn has_field_of(&self, format: &LineFormat) -> bool {
+        self.fields.iter().any(|(key, _)| format.may_have(key))
+    }
+
+    /// Returns whether a text has a dropped key before something that could introduce its value.
+    fn is_named_in(&self, text: &str) -> bool {
+        self.fields.iter().any(|(key, filter)| {
+            let is_key = |rest: &str| rest.starts_with(['"', '\'', '\\', '=', ':', '>']);
+            (filter.is_dropped && text.split(key.as_str()).skip(1).any(is_key)) || filter.is_named_in(text)
+        })
     }
 
     fn field_mut(&mut self, key: &str) -> Option<&mut Filter> {
@@ -264,10 +289,7 @@ impl Filter {
                         None => Edit::Keep,
                     }
                 });
-                if !has_fields
-                    && !text.trim().is_empty()
-                    && self.fields.iter().any(|(key, _)| format.may_have(key))
-                {
+                if !has_fields && !text.trim().is_empty() && self.has_field_of(format) {
                     obstacle.set(Some("its text does not match the pin that parses it"));
                 }
                 splices

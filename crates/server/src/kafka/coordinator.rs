@@ -56,6 +56,8 @@ struct ActiveGroup {
     /// The stream name patterns that the token of the group's first member may read. Members see and assign each
     /// other's topics, so other clients need the same patterns, or read access to all streams.
     read_patterns: BTreeSet<String>,
+    /// The name of that token. It is not stored, because the first commit gives the group an owner.
+    token_name: Option<String>,
     reservation: Reservation,
 }
 
@@ -118,6 +120,18 @@ pub(super) fn ensure_group_access(caller: &Caller, group: &str) -> KafkaResult<(
     ))
 }
 
+/// Returns whether the members of a group have a token with another name than the client's.
+pub(super) fn has_members_of_others(caller: &Caller, name: &str) -> bool {
+    let mut state = locked(&caller.broker.coordinator.state);
+    let Some(entry) = state.groups.get_mut(name) else { return false };
+    let theirs = entry.token_name.as_deref();
+    if theirs.zip(caller.sender.permissions.token_name()).is_none_or(|(theirs, own)| theirs == own) {
+        return false;
+    }
+    entry.group.advance(Clock::system().monotonic());
+    !entry.group.is_empty()
+}
+
 /// Fails if creating this group would exceed the limit on groups with members.
 pub(super) fn ensure_group_capacity(caller: &Caller, name: &str) -> KafkaResult<()> {
     let mut state = locked(&caller.broker.coordinator.state);
@@ -167,6 +181,7 @@ pub(super) fn with_group_reserving<T>(
     let new_entry = || ActiveGroup {
         group: AnyGroup::default(),
         read_patterns: read_patterns(permissions),
+        token_name: permissions.token_name().map(str::to_owned),
         reservation: Reservation::default(),
     };
     let mut entry = existing.filter(|entry| !entry.group.is_unused()).unwrap_or_else(new_entry);
@@ -259,6 +274,7 @@ pub(super) async fn load_groups(broker: &Arc<Broker>) {
             let mut entry = ActiveGroup {
                 group: AnyGroup { classic, consumer },
                 read_patterns: patterns,
+                token_name: None,
                 reservation: Reservation::default(),
             };
             let has_memory =

@@ -142,6 +142,7 @@ pub(super) async fn leave(
         .into_iter()
         .map(|(id, instance_id)| MemberIdentity { id, instance_id, ..MemberIdentity::default() })
         .collect();
+    ensure_own_group(caller, name, None)?;
     let results = with_group(caller, name, |group, now| Ok(group.leave(&members, now)))?;
     persist_group(&caller.broker, name).await;
     Ok(members

@@ -15,7 +15,7 @@ use streams::{
 use crate::auth::consumer_owners::{claim, ensure_not_owned};
 use crate::auth::permissions::Scope;
 use crate::kafka::broker::{Caller, to_kafka_error};
-use crate::kafka::coordinator::{ensure_group_access, with_group};
+use crate::kafka::coordinator::{ensure_group_access, has_members_of_others, with_group};
 use crate::kafka::fetch::client_key;
 use crate::kafka::list_offsets::EARLIEST;
 
@@ -62,19 +62,25 @@ pub(super) async fn ensure_not_foreign_group(caller: &Caller, group: &str) -> Ka
     Ok(())
 }
 
-/// Fails if a token of another name uses the group. `stream` is `None` for a member that joins it.
+/// Fails if a token of another name uses the group. `stream` is `None` for a member that joins or leaves it.
 pub(super) fn ensure_own_group(
     caller: &Caller,
     group: &str,
     stream: Option<&NamedStream>,
 ) -> KafkaResult<()> {
-    ensure_not_owned(
-        &caller.sender.permissions,
-        &caller.broker.streams,
-        stream,
-        &streams::consumer_for_group(group),
-    )
-    .map_err(|message| caller.log_error(ErrorCode::GroupAuthorizationFailed.with_message(message)))
+    let refuse = |message| caller.log_error(ErrorCode::GroupAuthorizationFailed.with_message(message));
+    let permissions = &caller.sender.permissions;
+    ensure_not_owned(permissions, &caller.broker.streams, stream, &streams::consumer_for_group(group))
+        .map_err(refuse)?;
+    let may_administer = stream.map_or(permissions.allows_all(Scope::Administer), |it| {
+        permissions.allows(Scope::Administer, it.name())
+    });
+    if !may_administer && has_members_of_others(caller, group) {
+        return Err(refuse(format!(
+            "the members of the group {group:?} have a token of another name: choose another group"
+        )));
+    }
+    Ok(())
 }
 
 pub(super) async fn commit(

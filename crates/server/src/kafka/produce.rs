@@ -226,7 +226,11 @@ async fn enqueue(
         };
         let append =
             Append { type_no, format: BodyFormat::Envelopes, sequence, partition, ..Append::new(body) };
-        caller.broker.streams.begin(Target::Name(topic), append).await.map_err(to_kafka_error)
+        caller.broker.streams.begin(Target::Name(topic), append).await.map_err(|error| match error {
+            // The topic is known to exist.
+            Error::Invalid(reason) => ErrorCode::InvalidRecord.with_message(reason),
+            error => to_kafka_error(error),
+        })
     };
     queued
         .await

@@ -1,5 +1,7 @@
 //! `Merge`: writes the segments of the next base, from those of the current one and the records after it.
 
+use std::collections::BTreeMap;
+
 use crate::base::key_map::KeyMap;
 use crate::base::segment::{SEGMENT_BYTES, Segment, SegmentWriter, TopicRecord};
 use crate::base::{Base, Manifest, store};
@@ -42,6 +44,7 @@ pub(crate) struct Merge<'a> {
     is_expiring: bool,
     starts: Vec<u64>,
     segments: Vec<Segment>,
+    unreadable: BTreeMap<u32, IdSet>,
     writer: SegmentWriter,
     /// The objects that it has tried to write.
     written: Vec<String>,
@@ -82,6 +85,7 @@ impl<'a> Merge<'a> {
             attempt: random_id(),
             is_expiring: true,
             segments: Vec::new(),
+            unreadable: old.manifest.unreadable.clone(),
             writer: SegmentWriter::default(),
             written: Vec::new(),
         }
@@ -131,7 +135,17 @@ impl<'a> Merge<'a> {
         self.flush()?;
         let range = |(partition, start): (u32, &u64)| (*start, end.offset(partition).max(*start));
         let offsets = (0..).zip(&self.starts).map(range).collect();
-        Ok(Manifest { end: end.id().get(), offsets, segments: std::mem::take(&mut self.segments) })
+        let mut unreadable = std::mem::take(&mut self.unreadable);
+        unreadable.retain(|partition, offsets| {
+            *offsets = offsets.within(offset_in(&self.starts, *partition) + 1..u64::MAX);
+            !offsets.is_empty()
+        });
+        Ok(Manifest {
+            end: end.id().get(),
+            offsets,
+            segments: std::mem::take(&mut self.segments),
+            unreadable,
+        })
     }
 
     /// Frees the space of a merge whose manifest will not be written. What stays is deleted after the next merge.
@@ -142,9 +156,11 @@ impl<'a> Merge<'a> {
     fn keeps(&mut self, next: &TopicRecord<'_>) -> bool {
         let removals = &mut self.removals;
         let id = next.record.id.get();
-        if removals.erased.contains(id)
-            || next.record.type_no == TABLE_ONLY
-            || (1..removals.tombstones_before_ms).contains(&next.merged_ms)
+        if removals.erased.contains(id) || next.record.type_no == TABLE_ONLY {
+            self.unreadable.entry(next.partition).or_default().insert(next.offset + 1);
+            return false;
+        }
+        if (1..removals.tombstones_before_ms).contains(&next.merged_ms)
             || next.offset < offset_in(&removals.deleted_before, next.partition)
             || self.keys.supersedes(next)
         {

@@ -10,6 +10,7 @@ pub(crate) mod merge;
 pub(crate) mod segment;
 pub(crate) mod store;
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
@@ -43,6 +44,9 @@ pub(crate) struct Manifest {
     /// Each partition's start offset, and its next offset at `end`. Empty if no record was merged yet.
     pub(crate) offsets: Vec<(u64, u64)>,
     pub(crate) segments: Vec<Segment>,
+    /// By partition, the offsets plus one of the records that were left out because no reader gets them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) unreadable: BTreeMap<u32, IdSet>,
 }
 
 impl Manifest {

@@ -18,7 +18,7 @@ use crate::error::Damage;
 use crate::metadata::name::object_number;
 
 const FOLDER: &str = "bases";
-const FORMAT: Format = Format::new("base manifest", 1);
+const FORMAT: Format = Format::new("base manifest", 2);
 const MANIFEST_BYTES_MAX: u64 = 256 << 20;
 
 /// How often the current manifest is looked for, while later ones replace it.

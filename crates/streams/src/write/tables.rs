@@ -32,6 +32,10 @@ pub struct Erase(pub Vec<u64>, pub Option<Place>);
 #[derive(Clone, Debug)]
 pub struct PurgeLog(pub String);
 
+/// Deletes the bytes of trimmed and table-only records from the log's files, up to the one with this record. Readers lose nothing.
+#[derive(Clone, Copy, Debug)]
+pub struct ScrubLog(pub u64);
+
 /// Makes a table queryable again after the store has lost files: seals their records again, and gives up the records
 /// that the log no longer has.
 #[derive(Clone, Copy, Debug)]
@@ -117,6 +121,17 @@ impl Change for Erase {
             stream.begin_erasure(ids, last_place)?;
             stream.erasure_progress_blocking()
         })
+    }
+}
+
+impl Change for ScrubLog {
+    type Response = ();
+
+    fn begin(
+        self,
+        permit: WritePermit,
+    ) -> impl Future<Output = Result<Completion<Self::Response>, Error>> + Send {
+        permit.run_on_named(move |stream| stream.begin_scrub(self.0))
     }
 }
 

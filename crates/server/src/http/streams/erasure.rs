@@ -5,12 +5,12 @@ use api::reports::erasure::{ErasingReport, REVERTED_KEYS_HINT, reverted_keys};
 use api::reports::loss::LossReport;
 use schemars::JsonSchema;
 use serde::Deserialize;
-use streams::{AcceptLoss, ERASED_MAX, Erase, NamedStream, Target, blocking};
+use streams::{AcceptLoss, ERASED_MAX, Erase, NamedStream, ScrubLog, Target, blocking};
 
 use crate::http::response::{Json, Problem};
 use crate::http::routing::body;
 use crate::http::routing::context::RequestContext;
-use crate::http::routing::parameters::{BoolParam, NoParams, PositionParam, is_on};
+use crate::http::routing::parameters::{BoolParam, CountParam, NoParams, PositionParam, is_on};
 
 /// Size limit of an erasure request's body. Fits `ERASED_MAX` record ids, each with 20 digits and some white space.
 const BODY_BYTES_MAX: usize = 32 * ERASED_MAX;
@@ -22,11 +22,13 @@ pub(crate) struct EraseParams {
     dry_run: Option<BoolParam>,
     /// Fail if the record numbers up to this one may have been reused, such as after a failover
     as_of: Option<PositionParam>,
+    /// Also delete the bytes of trimmed and table-only records from the log's files, up to the one with this record
+    scrub_upto: Option<CountParam>,
 }
 
 pub(crate) async fn erase(
     call: RequestContext,
-    EraseParams { dry_run, as_of }: EraseParams,
+    EraseParams { dry_run, as_of, scrub_upto }: EraseParams,
 ) -> Result<Json<ErasingReport>, Problem> {
     let RequestContext { api, headers, body, stream, .. } = call;
     let (body, _reservation) = body::read(&api.body_pool, &headers, body, BODY_BYTES_MAX).await?;
@@ -55,6 +57,9 @@ pub(crate) async fn erase(
         && let Some(keys @ 1..) = keys_reverted_by(&stream, records.clone()).await
     {
         return Err(Problem::invalid(reverted_keys(&name, keys)).hint(REVERTED_KEYS_HINT));
+    }
+    if let Some(last) = scrub_upto {
+        api.streams().change(Target::Name(&name), ScrubLog(last.0)).await?;
     }
     let erasing = api.streams().change(Target::Name(&name), Erase(records, as_of)).await?;
     Ok(Json(erasing.into()))

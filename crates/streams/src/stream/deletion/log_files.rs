@@ -9,13 +9,32 @@ use crate::error::Error;
 use crate::log::group_name::is_group_consumer;
 use crate::log::trim::blocking_consumers;
 use crate::stream::NamedStream;
+use crate::stream::deletion::requests::ErasureRequest;
 
 impl NamedStream {
     pub(super) fn erase_from_log(&self) -> Result<(), Error> {
         // A compacted topic is merged in the background, once its records are old enough. That wakes this task again.
         if self.advance_log_erasures()? && !self.is_compacted() {
-            self.compact()?;
+            self.compact().map_err(|error| match error {
+                Error::Log(rtrans::Error::Corrupt(_)) => Error::unavailable(format!(
+                    "{error}; restore the log's file, or run `loghold stream accept-loss {}`",
+                    self.name()
+                )),
+                error => error,
+            })?;
             self.advance_log_erasures()?;
+        }
+        Ok(())
+    }
+
+    /// Persists a request to delete the bytes that the log's files up to the record `last` have of trimmed and table-only
+    /// records.
+    pub(crate) fn begin_scrub(&self, last: u64) -> Result<(), Error> {
+        let _aligned = self.lock_aligned()?;
+        let last = last.min(self.reader()?.next_id().get() - 1);
+        if last > 0 {
+            self.state.erasures.add(ErasureRequest::purge(last, 1))?;
+            self.output.wake_keeper();
         }
         Ok(())
     }

@@ -62,6 +62,12 @@ impl UnreadableRecords {
     }
 
     fn in_partition(&self, topic: &Topic, partition: u32) -> Result<IdSet, Error> {
+        let in_log = self.in_log(topic, partition)?;
+        let in_base = topic.base.as_ref().and_then(|base| base.manifest.unreadable.get(&partition));
+        Ok(in_base.map_or_else(|| in_log.clone(), |in_base| in_log.union(in_base)))
+    }
+
+    fn in_log(&self, topic: &Topic, partition: u32) -> Result<IdSet, Error> {
         if topic.partitions == 1 {
             return Ok(self.all.clone());
         }

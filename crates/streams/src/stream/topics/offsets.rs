@@ -330,7 +330,7 @@ impl NamedStream {
         let Some(group) = self.load_group(&topic, consumer)? else { return Ok(0) };
         let unread = |partition| {
             let next = group.stored.first_unread(partition).unwrap_or(0).max(topic.offsets(partition).start);
-            unreadable.count_readable(&topic, partition, topic.past_base_gap(partition, next))
+            unreadable.count_readable(&topic, partition, next)
         };
         (0..topic.partitions).map(unread).sum()
     }
@@ -363,9 +363,7 @@ impl NamedStream {
         for partition in 0..topic.partitions {
             let range = topic.offsets(partition);
             let needed = stored.first_needed(partition).unwrap_or(range.start);
-            let readable =
-                unreadable.next_readable(topic, partition, topic.past_base_gap(partition, needed))?;
-            let readable = readable.min(range.end);
+            let readable = unreadable.next_readable(topic, partition, needed)?.min(range.end);
             if readable > needed {
                 stored.keep_from.insert(partition, readable);
             }

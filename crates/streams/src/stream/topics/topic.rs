@@ -87,19 +87,6 @@ impl Topic {
         self.offsets(partition).start == self.index.start.offset(partition)
     }
 
-    /// Returns the first offset of a partition in the log if the base has no record from `offset` on, or else `offset`.
-    pub(crate) fn past_base_gap(&self, partition: u32, offset: u64) -> u64 {
-        match &self.base {
-            Some(base)
-                if offset >= base.offsets(partition).start
-                    && base.first_id_from(partition, offset).is_none() =>
-            {
-                offset.max(base.offsets(partition).end)
-            }
-            _ => offset,
-        }
-    }
-
     /// Returns the first record that readers take from the log.
     pub fn first_in_log(&self) -> TransId {
         self.base.as_ref().map_or(self.ids().start, |base| base.end().min(self.ids().end))

@@ -75,7 +75,7 @@ impl NamedStream {
 
     /// Writes the segments of the next base. A compacted topic's new records are read twice: for their keys, and to copy the
     /// last ones.
-    fn merge(&self, base: &Base, due: &DueMerge) -> Result<Manifest, Error> {
+    pub(super) fn merge(&self, base: &Base, due: &DueMerge) -> Result<Manifest, Error> {
         let topic = self.topic_of_log()?;
         if base.end() < topic.ids().start && !due.is_rebuild {
             return Err(Error::unavailable("the log was trimmed during a merge"));

@@ -33,7 +33,7 @@ impl NamedStream {
         let (intact, damage) = if is_suspect { check_segments(&base)? } else { (Vec::new(), None) };
         let (first, damage) = match damage {
             Some(damage) if !self.is_compacted() && base.end() >= first_in_log => {
-                return self.refill_base(&base, &intact, &damage);
+                return self.refill_base(&base, &intact, &damage, is_confirmed);
             }
             Some(damage) => (from, damage),
             None if base.end() < first_in_log && self.is_compacted() => {
@@ -67,23 +67,46 @@ impl NamedStream {
         Ok(())
     }
 
-    /// Replaces the segments from the first damaged one on by the table's rows. Without log compaction, a missing row
-    /// changes no other record's meaning.
-    fn refill_base(&self, base: &Base, intact: &[Segment], damage: &str) -> Result<(), Error> {
+    /// Replaces the damaged segments by the table's rows. Without log compaction, no other segment depends on them.
+    fn refill_base(
+        &self,
+        base: &Base,
+        intact: &[Segment],
+        damage: &str,
+        is_confirmed: bool,
+    ) -> Result<(), Error> {
+        let first_complete = self.first_complete_row()?;
+        let lacks_rows =
+            |segment: &Segment| segment.ids().start < first_complete && !intact.contains(segment);
+        if base.segments().iter().any(lacks_rows) && !is_confirmed {
+            return Err(Error::unavailable(format!(
+                "{damage}, and the table lacks some values of its records. Restore the folder `bases` of its table from a \
+                 backup. Otherwise `loghold stream set {} {LOG_COMPACTION}={REBUILD}` lets consumers skip those records",
+                self.name()
+            )));
+        }
         tracing::warn!(
             stream = self.name(),
             damage,
             "the records before its log are being rebuilt from its table"
         );
-        let segments: Vec<Segment> =
-            base.segments().iter().take_while(|it| intact.contains(it)).cloned().collect();
-        let end = base.segments().get(segments.len()).map_or(base.end(), Segment::first_id);
-        let range = |(partition, next)| (base.offsets(partition).start, next);
-        let offsets = (0..).zip(base.offsets_from(end)?).map(range).collect();
-        let remains =
-            Base::new(&self.state.table_store(), base.number, Manifest { end: end.get(), offsets, segments });
-        let due = DueMerge { end: base.end(), removals: self.removals(None), is_rebuild: true };
-        self.merge_and_publish(&remains, &due).map(drop)
+
+        let mut segments = Vec::new();
+        for segment in base.segments() {
+            if intact.contains(segment) {
+                segments.push(segment.clone());
+                continue;
+            }
+            let offsets =
+                base.offsets_from(segment.first_id())?.into_iter().map(|next| (next, next)).collect();
+            let before = Manifest { offsets, ..Manifest::empty(segment.first_id()) };
+            let end = TransId::new(segment.ids().end).unwrap_or(base.end());
+            let due = DueMerge { end, removals: self.removals(None), is_rebuild: true };
+            segments.extend(
+                self.merge(&Base::new(&self.state.table_store(), base.number, before), &due)?.segments,
+            );
+        }
+        self.publish_base(base, &Manifest { segments, ..base.manifest.clone() }).map(drop)
     }
 
     /// Withdraws the operator's confirmation, which does not cover later damage.
@@ -126,7 +149,12 @@ impl NamedStream {
         let range = |partition| {
             (old.offsets(partition).start, position.offset(partition).max(old.offsets(partition).start))
         };
-        Ok(Manifest { end: end.get(), offsets: (0..topic.partitions).map(range).collect(), segments })
+        Ok(Manifest {
+            end: end.get(),
+            offsets: (0..topic.partitions).map(range).collect(),
+            segments,
+            ..Manifest::default()
+        })
     }
 
     /// Visits the rows from the end of `base` to `end`, and returns the position at which it has stopped.
