@@ -197,7 +197,8 @@ class Trial:
             with contextlib.suppress(FileNotFoundError, IsADirectoryError):
                 files[str(path)] = path.read_bytes() if path.is_file() else b""
         tables = [content for name, content in files.items() if name.endswith(".parquet") and content.endswith(b"PAR1")]
-        return str([*files.values(), *(pyarrow.parquet.read_table(pyarrow.BufferReader(table)).to_pylist() for table in tables)])
+        segments = [pyarrow.CompressedInputStream(pyarrow.BufferReader(content), "zstd").read() for name, content in files.items() if name.endswith(".zst")]
+        return str([*files.values(), *segments, *(pyarrow.parquet.read_table(pyarrow.BufferReader(table)).to_pylist() for table in tables)])
 
 
 def spoil_some(dice: random.Random) -> Callable[[str, str], Fault]:

@@ -22,7 +22,7 @@ const SKIPPED_COLUMNS: [&str; 6] = ["_record", "_partition", "_offset", "_type",
 const BINARY_COLUMNS: [&str; 2] = ["_key", "_headers"];
 
 /// What a preview says in the place of a column, for a value that only the log has.
-const ONLY_IN_LOG: &str = "(only in the log)";
+const ONLY_IN_LOG: &str = "only in the log:";
 
 /// How many records one request reads from the log.
 const PAGE_RECORDS: u64 = 1000;

@@ -71,11 +71,11 @@ fn mark(word: &Word, value: &str, column: &dyn Array, found: &mut [bool]) -> Res
         DataType::Utf8 => mark_where(&|row| word.is_in(column.as_string::<i32>().value(row))),
         DataType::Utf8View => mark_where(&|row| word.is_in(column.as_string_view().value(row))),
         DataType::Binary => {
-            mark_where(&|row| word.is_in(&String::from_utf8_lossy(column.as_binary::<i32>().value(row))))
+            mark_where(&|row| word.is_in(&String::from_utf8_lossy(column.as_binary::<i32>().value(row))));
         }
         DataType::LargeUtf8 => mark(word, value, &cast(column, &DataType::Utf8View)?, found)?,
         DataType::BinaryView | DataType::LargeBinary => {
-            mark(word, value, &cast(column, &DataType::Binary)?, found)?
+            mark(word, value, &cast(column, &DataType::Binary)?, found)?;
         }
         DataType::Dictionary(_, values) => mark(word, value, &cast(column, values)?, found)?,
         DataType::Struct(_) => {

@@ -65,6 +65,20 @@ fn no_flipped_bit_changes_a_result() {
 }
 
 #[test]
+fn a_query_succeeds_as_soon_as_a_corrupt_file_is_rebuilt() {
+    let mut server = TestServer::start(SEAL_AT_ONCE);
+    server.seal_each("s", [1]);
+    server.wait_first_epoch("s");
+    server.seal_each("s", [2]);
+    server.kill();
+    server.corrupt_chunk(&server.chunks("s")[1]);
+    server.restart(SEAL_AT_ONCE);
+    assert_contains(server.query("FROM s").send().detail(), "do not match their checksum");
+    server.run("stream accept-loss s --yes");
+    assert_eq!(server.column("s", "n"), json!([1, 2]));
+}
+
+#[test]
 fn corrupt_statistics_fail_a_query_a_preview_and_a_rewrite() {
     let mut server = TestServer::start(SEAL_AT_ONCE);
     server.seal("s", json!([{"name": "first-name"}, {"name": "second-name"}]).to_string());

@@ -42,7 +42,7 @@ fn a_value_leaves_every_stream_and_file_and_longer_words_stay() {
 
     let preview = server.run(&erase(SECRET, "--dry-run")).json();
     let columns = json!([
-        {"(only in the log)": 1},
+        {"only in the log:": 1},
         {"_raw": 1, "_text": 1},
         {"_rest": 1, "mail": 1, "note": 1, "user": 1},
         {"_headers": 1, "_key": 1},

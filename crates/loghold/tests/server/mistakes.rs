@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::harness::{SEAL_AT_ONCE, TestServer, assert_contains, wait_until};
+use crate::harness::{SEAL_AT_ONCE, TestServer, assert_contains};
 
 #[test]
 fn store_commands_reject_a_data_directory_and_name_its_store() {

@@ -135,11 +135,6 @@ impl Base {
         Ok(records?)
     }
 
-    /// Returns whether a log with these ids has all its records.
-    pub(crate) fn lies_within(&self, log: Range<TransId>) -> bool {
-        log.start <= self.first_id() && self.end() <= log.end
-    }
-
     /// Returns whether it stands in for a missing manifest, although the log was trimmed up to `first_in_log`.
     pub(crate) fn is_lost_before(&self, first_in_log: TransId) -> bool {
         self.manifest.offsets.is_empty() && self.end() < first_in_log

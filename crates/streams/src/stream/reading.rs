@@ -62,7 +62,7 @@ impl RecordReader {
             let position = self.follow.position();
             match (self.follow.next_announced(timeout, announce), position) {
                 (Err(rtrans::Error::Trimmed { first }), Some(from)) if from < first => {
-                    self.trimmed = from..first
+                    self.trimmed = from..first;
                 }
                 (next, _) => return next.map_err(Error::Log),
             }

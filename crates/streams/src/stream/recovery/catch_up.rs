@@ -134,8 +134,9 @@ impl NamedStream {
             let needs_all = has_consumers || self.settings().base_from.is_some();
             return if needs_all { Ok(first) } else { self.first_within_retention(first..table.end.get()) };
         }
-        let is_near =
-            log.reader().last_id().is_some() && table.end.get() - log.next_id().get() <= UNCONSUMED_MAX;
+        // A base is deleted unless the log continues it.
+        let has_records = log.reader().last_id().is_some() || self.settings().base_from.is_some();
+        let is_near = has_records && table.end.get() - log.next_id().get() <= UNCONSUMED_MAX;
         let first = if has_consumers || is_near { log.next_id() } else { table.end };
         Ok(table.shifted(prefix, prefix.end.get()).unwrap_or(first.get()))
     }

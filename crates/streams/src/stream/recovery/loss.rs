@@ -168,6 +168,7 @@ impl NamedStream {
             // A chunk file that was rebuilt from the log may have the same name as the damaged one, so evict the
             // table's files from the bucket cache.
             let _checked_by_the_cache = state.node.cache.evict(&state.metadata().folder(), Duration::MAX);
+            state.node.cache.close_files();
         }
         drop(alignment_guard);
 

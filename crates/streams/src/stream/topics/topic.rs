@@ -87,6 +87,14 @@ impl Topic {
         self.offsets(partition).start == self.index.start.offset(partition)
     }
 
+    /// Returns whether the log has all records of `base`, and earlier ones. The topic must have no base yet.
+    pub(super) fn begins_before(&self, base: &Base) -> bool {
+        let is_earlier = |partition| self.offsets(partition).start < base.offsets(partition).start;
+        self.ids().start <= base.first_id()
+            && base.end() <= self.ids().end
+            && (0..self.partitions).any(is_earlier)
+    }
+
     /// Returns the first record that readers take from the log.
     pub fn first_in_log(&self) -> TransId {
         self.base.as_ref().map_or(self.ids().start, |base| base.end().min(self.ids().end))
@@ -207,7 +215,7 @@ impl NamedStream {
     /// `base` must have been taken after `topic`, because the log is trimmed only after a new base is in use.
     pub(super) fn with_base(&self, mut topic: Topic, base: Option<Arc<Base>>) -> Result<Topic, Error> {
         match base {
-            Some(base) if !self.is_compacted() && base.lies_within(topic.ids()) => {}
+            Some(base) if !self.is_compacted() && topic.begins_before(&base) => {}
             Some(base) if base.end() >= topic.ids().start => {
                 topic.base = Some(base).filter(|base| !base.manifest.offsets.is_empty());
             }

@@ -39,7 +39,7 @@ use crate::metadata::settings::{BASE_FROM, LOG_COMPACTION};
 use crate::output::NextStep;
 use crate::panic_guard::catch_panic;
 use crate::stream::NamedStream;
-use crate::stream::topics::compaction::schedule::Dirty;
+use crate::stream::topics::compaction::schedule::{Dirty, DueMerge};
 
 const STEP_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -175,8 +175,10 @@ impl NamedStream {
     pub(crate) fn compact(&self) -> Result<bool, Error> {
         let _merging = locked(&self.state.compaction.merge_lock);
         self.repair_base()?;
-        if !self.is_compacted() {
+        if !self.is_compacted() && self.settings().base_from.is_some() {
+            drop(self.lock_aligned()?);
             self.delete_base_if_over()?;
+            self.extend_base_to_log()?;
         }
         let has_merged = self.merge_if_due()?;
         if let Some(base) = self.load_base()? {
@@ -222,16 +224,25 @@ impl NamedStream {
         Ok(())
     }
 
-    /// Deletes a base that the log no longer continues, or that adds nothing to it. The latter may come from a server with a
-    /// shorter log, and must not take the place of this one's. An empty manifest stays, so that the numbers never go back.
-    fn delete_base_if_over(&self) -> Result<(), Error> {
-        if self.settings().base_from.is_none() {
-            return Ok(());
+    /// Merges the log again if it begins before the base, which then comes from a server with a shorter log. A trim would
+    /// otherwise take records that this server's groups have not read.
+    fn extend_base_to_log(&self) -> Result<(), Error> {
+        let first = self.reader()?.first_id();
+        let Some(base) = self.load_base()?.filter(|base| first < base.end()) else { return Ok(()) };
+        if self.topic_of_log()?.begins_before(&base) {
+            let empty = Base::new(&self.state.table_store(), base.number, Manifest::empty(first));
+            let removals = self.sparing_unread(self.removals(None))?;
+            self.merge_and_publish(&empty, &DueMerge { end: base.end(), removals, is_rebuild: false })?;
         }
-        let _aligned = self.lock_aligned()?;
-        let log = self.reader()?;
-        let first = log.first_id();
-        let is_over = |base: &Arc<Base>| base.end() < first || base.lies_within(first..log.next_id());
+        Ok(())
+    }
+
+    /// Deletes a base that is empty, or that the log no longer continues. An empty manifest stays, so that the numbers never
+    /// go back.
+    fn delete_base_if_over(&self) -> Result<(), Error> {
+        let first = self.reader()?.first_id();
+        let is_over =
+            |base: &Arc<Base>| base.end() < first || (base.end() == first && base.segments().is_empty());
         let Some(base) = self.load_base()?.filter(is_over) else { return Ok(()) };
         if base.is_lost_before(first) {
             let message = "the store lacks its base, so the records before its log are only in its table";

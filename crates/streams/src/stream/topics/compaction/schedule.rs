@@ -111,9 +111,13 @@ impl NamedStream {
         if end == base.end() && removals.excess_bytes == 0 && !is_overdue && !has_removals {
             return Ok(None);
         }
-        removals.first_unread = self.first_unread_offsets()?;
-        removals.first_unread_id = self.first_unread_by_others()?.map_or(u64::MAX, TransId::get);
-        Ok(Some(DueMerge { end, removals, is_rebuild }))
+        Ok(Some(DueMerge { end, removals: self.sparing_unread(removals)?, is_rebuild }))
+    }
+
+    /// Lets retention proceed as far as all consumers have read.
+    pub(super) fn sparing_unread(&self, removals: Removals) -> Result<Removals, Error> {
+        let first_unread_id = self.first_unread_by_others()?.map_or(u64::MAX, TransId::get);
+        Ok(Removals { first_unread: self.first_unread_offsets()?, first_unread_id, ..removals })
     }
 
     /// Returns the age and the size at which records leave the topic.

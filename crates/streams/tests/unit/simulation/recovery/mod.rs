@@ -102,6 +102,13 @@ fn an_erased_record_of_a_forgotten_partition_takes_no_offset_in_a_refilled_log()
 }
 
 #[test]
+fn the_base_of_an_erasure_outlives_a_lost_log_and_an_older_directory() {
+    for seed in [1024, 1084] {
+        simulate_seed(seed, None);
+    }
+}
+
+#[test]
 fn a_snapshot_from_before_the_first_entry_of_an_owner_does_not_pass_for_current() {
     run::Run::new(1, Setup::of(4, Some(Ack::Disk))).restore_snapshot_from_before_first_entry();
 }

@@ -134,8 +134,11 @@ fn read_log(stream: &NamedStream) -> View {
     for segment in base.segments() {
         for kept in base.read(segment).unwrap().iter().filter(|kept| !erased.is_erased(kept.record.id)) {
             let (uid, record) = parse(kept.record);
-            assert!(topic.offsets(kept.partition).contains(&kept.offset), "no fetch reaches {record:?}");
             assert!(view.offsets.insert(uid, kept.offset).is_none_or(|in_log| in_log == kept.offset));
+            if kept.offset < topic.deleted_before(kept.partition) {
+                continue;
+            }
+            assert!(topic.offsets(kept.partition).contains(&kept.offset), "no fetch reaches {record:?}");
             assert_eq!(view.log.insert(uid, record), None, "uid {uid} is in the base and after it");
         }
     }
