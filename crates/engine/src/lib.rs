@@ -17,6 +17,7 @@
 //! | `decorrelate/` | turns correlated subqueries into joins |
 //! | `optimizer/` | rewrites plans to run in bounded memory |
 //! | `lookup` | finds the tables that a statement names |
+//! | `has_word` | the search for a whole word in any column, which scans serve by the text index |
 //! | `views/` | plans stored views, and shows them to both dialects as tables |
 //! | `plan`, `analysis`, `execution` | plan a statement, settle its meaning, and execute it |
 //! | `postgres/` | the statements and messages of the `PostgreSQL` port |
@@ -33,6 +34,7 @@ mod decorrelate;
 mod dialect;
 mod error;
 mod execution;
+mod has_word;
 mod ipc;
 mod lookup;
 mod memory;

@@ -20,7 +20,6 @@ mod comparisons;
 mod duckdb_operators;
 mod expr_planner;
 mod frames;
-pub(crate) mod has_word;
 mod joins;
 mod json_path;
 mod keys;
@@ -110,7 +109,7 @@ fn functions() -> Vec<Arc<ScalarUDF>> {
         .chain(json_path::functions())
         .chain(regexes::functions())
         .chain(strings::functions())
-        .chain([has_word::function()])
+        .chain([crate::has_word::function()])
         .map(Arc::new)
         .collect()
 }

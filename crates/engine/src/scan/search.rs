@@ -12,7 +12,7 @@ use datafusion::physical_expr::{PhysicalExpr, ScalarFunctionExpr};
 use engine_rows::is_string;
 use ngram_filter::{Case, Search, Word, like_literals};
 
-use crate::dialect::has_word::may_be_number;
+use crate::has_word::may_be_number;
 use crate::scan::json_text::JsonText;
 use crate::table::{Leaf, string_literal};
 

@@ -15,7 +15,7 @@ use ngram_filter::Word;
 #[derive(Debug, PartialEq, Eq, Hash)]
 struct HasWord(Signature);
 
-pub(super) fn function() -> ScalarUDF {
+pub(crate) fn function() -> ScalarUDF {
     ScalarUDF::new_from_impl(HasWord(Signature::variadic_any(Volatility::Immutable)))
 }
 
