@@ -252,6 +252,9 @@ def test_a_standby_that_stops_refuses_the_requests_that_it_holds(members: list[M
     second.join()
     first.kill()
     until(lambda: "start this server with --take-over" in second.said(), "the standby misses its owner")
+    with contextlib.closing(http.client.HTTPConnection(second.address, timeout=30)) as probe:
+        probe.request("GET", "/livez", headers={"loghold-forwarded": "1"})
+        assert probe.getresponse().will_close, "a proxy must not send a request after this probe"
     with contextlib.closing(http.client.HTTPConnection(second.address, timeout=30)) as held:
         held.request("POST", "/v1/streams/a/records", b'{"n":1}')
         # Connections are accepted in their order, so the standby has that one after this answer.

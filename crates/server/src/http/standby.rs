@@ -8,6 +8,7 @@ use api::health::condition::STANDBY_FAILING;
 use axum::body::Body;
 use http_server::{FORWARDED, header};
 use hyper::body::Incoming;
+use hyper::header::{CONNECTION, HeaderValue};
 use hyper::{Request, Response, StatusCode, Version};
 use tokio::sync::watch;
 
@@ -33,19 +34,26 @@ pub(crate) async fn handle_request(
 ) -> Response<Body> {
     let protocol = Protocol::detect(&request);
     let version = request.version();
+    let is_forwarded = request.headers().contains_key(FORWARDED);
     let result = match request.uri().path() {
         path @ ("/livez" | "/readyz" | "/metrics") => {
             handle_locally(path, &request, &credentials, &route.borrow(), bucket_error.borrow().as_deref())
         }
         _ if let Err(problem) = protocol.ensure_http_version(version) => Err(problem),
         // Reject a request that another server has already proxied, because forwarding it again could create a loop.
-        _ if request.headers().contains_key(FORWARDED) => Err(Problem::new(
+        _ if is_forwarded => Err(Problem::new(
             "busy",
             "another server forwarded this request here, but this server is not the owner",
         )),
         _ => proxy_to_owner(request, client, route, running).await,
     };
-    protocol.translate(result.unwrap_or_else(|problem| problem.to_response()), version)
+    let mut response = protocol.translate(result.unwrap_or_else(|problem| problem.to_response()), version);
+    // At the end of a failover, this listener may accept a connection that the proxy has made for the new owner on the same
+    // socket. The proxy probes each connection first, and this makes it try another one.
+    if is_forwarded {
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    }
+    response
 }
 
 fn handle_locally(
