@@ -118,7 +118,7 @@ def test_a_compacted_topic_serves_its_last_values_from_its_base_also_in_a_backup
     now = int(time.time() * 1000)
     send("t", *({"key": f"k{n % 400}", "value": b"%8000d" % n, "partition": n % 2, "timestamp": now - abs(n - 900)} for n in range(1200)))
     send("t", {"key": "k0", "value": None, "partition": 0, "timestamp": 1})
-    until(lambda: idle.ask("/v1/streams/t")["first"] is None, "the log is trimmed")
+    until(lambda: idle.ask("/v1/streams/t")["first"] > 1 and idle.open("/v1/streams/t/records").read().count(b"\n") == 400, "only the last values are left")
     send("t", {"key": "k1", "value": b"1", "partition": 1, "timestamp": 1})
     expected = sorted([(n % 2, n // 2, b"%8000d" % n) for n in range(801, 1200)] + [(0, 600, b""), (1, 600, b"1")])
 

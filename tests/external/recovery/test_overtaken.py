@@ -46,6 +46,7 @@ CALLS = {
     "DELETE /pause": ("", None),
     "PUT /consumers/{name}": ("position=2", None),
     "DELETE /consumers/{name}": ("", None),
+    "DELETE /consumers/{name}/owner": ("", None),
     "POST /trim": ("before=2&force", None),
     "POST /truncate": ("last=1&force", None),
     "PUT /keep": ("keep=unseen", None),
