@@ -4,13 +4,14 @@ use std::path::Path;
 
 use api::reports::protocol::without_position;
 use api::reports::stream::{ColumnReport, StreamReport};
-use api::reports::table::StreamRow;
+use api::reports::table::{StreamRow, StreamsReport};
 use cli::process::exit::{CommandError, CommandResult, Exit};
 use cli::process::input::read_text;
 use cli::terminal::output::{escape_control, print_message};
 use quantity::{counted, shell_word};
 use query_wire::Format;
 use serde::Serialize;
+use streams::table_of;
 
 use crate::client::ApiClient;
 use crate::query::{query_rows, stream_query};
@@ -130,6 +131,7 @@ pub(crate) async fn by_condition(
 
     let records = select(client, name, condition, "true").await?;
     ensure_no_misfit_selectable(client, name, condition, &columns).await?;
+    ensure_no_misfit_in_other_streams(client, name, condition).await?;
     warn_of_converted_containers(client, name, condition, &columns).await?;
     warn_of_undecoded_records(client, name, condition, &columns).await?;
     if let Some(partial) = erase_ambiguity::with_partial_matches(condition)
@@ -201,6 +203,44 @@ async fn ensure_no_misfit_selectable(
         return Err(CommandError::usage(message).hint(format!(
             "{pin}compare {misfit} too, which has those values; to keep those rows, write (CONDITION) AND {misfit} IS NULL"
         )));
+    }
+    Ok(())
+}
+
+/// Fails if a subquery of `condition` may read a column with misfits in another stream, also through views. Any row there
+/// may decide about any row here.
+async fn ensure_no_misfit_in_other_streams(
+    client: &ApiClient,
+    name: &str,
+    condition: &str,
+) -> CommandResult<()> {
+    if !erase_ambiguity::mentions(condition, "from") {
+        return Ok(());
+    }
+    let StreamsReport { streams, mut views, .. } = client.get(&[]).await?;
+    let mut sql = condition.to_owned();
+    while let Some(index) = views.iter().position(|view| erase_ambiguity::mentions(&sql, &view.name)) {
+        sql = format!("{sql}\n{}", views.swap_remove(index).sql);
+    }
+
+    let is_read = |other: &str| {
+        erase_ambiguity::mentions(&sql, other) || erase_ambiguity::mentions(&sql, &table_of(other))
+    };
+    for other in streams.iter().map(|stream| &stream.name).filter(|other| *other != name && is_read(other)) {
+        let StreamReport { columns, .. } = client.get(&[other]).await?;
+        let Some(column) = erase_ambiguity::columns_with_misfits(&sql, &columns).pop() else { continue };
+        let message = format!(
+            "nothing was erased: the condition cannot see {} in {} of {other}, whose value does not match the column type",
+            column.name,
+            counted(column.misfits, "record")
+        );
+        let pin = column.suggested_pin.as_ref().map_or_default(|kind| {
+            let words = [other.as_str(), &column.path, kind].map(shell_word);
+            format!("run `loghold stream pin {}` and compare the column as {kind}, or ", words.join(" "))
+        });
+        let misfit = erase_ambiguity::misfit_expression(column);
+        return Err(CommandError::usage(message)
+            .hint(format!("{pin}compare {misfit} in the subquery too, which has those values")));
     }
     Ok(())
 }

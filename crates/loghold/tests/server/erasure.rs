@@ -352,3 +352,18 @@ fn the_check_for_reverted_keys_reads_only_keyed_tables_and_its_failure_fails_no_
     produce_keys(&server, "a");
     assert_eq!(dry_run()["keys_reverted"], Value::Null);
 }
+
+#[test]
+fn an_erasure_is_refused_if_its_subquery_reads_a_misfit_of_another_stream() {
+    let server = TestServer::start("");
+    server.append_numbers("users", 1..=3);
+    server.append("has-consent", r#"{"n":1,"ok":true}"#);
+    server.append("has-consent", r#"[{"n":2,"ok":"yes"},{"n":3,"ok":false}]"#);
+    server.request("PUT", "/v1/views/agreed").body("SELECT n FROM has_consent WHERE ok").send();
+    let erase = |subquery: &str| format!("stream erase users --yes --where \"n NOT IN ({subquery})\"");
+    for subquery in ["SELECT n FROM has_consent WHERE ok", "FROM agreed"] {
+        assert_contains(server.fail(2, &erase(subquery)), "cannot see ok in 1 record of has-consent");
+    }
+    server.run(&erase("SELECT n FROM has_consent WHERE ok OR (_rest->>'$.ok') = 'yes'"));
+    assert_eq!(server.column("users", "n"), json!([1, 2]));
+}

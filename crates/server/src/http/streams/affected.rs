@@ -73,7 +73,7 @@ impl Readers {
             "the pin is refused, because a rule would never fire again: {}",
             effects.join("; ")
         ))
-        .hint("edit the rule, reload the configuration, and pin again"))
+        .hint("edit the rule, reload the configuration, pin again, and reload once more"))
     }
 
     /// Lets the rules fail at once, instead of at their next interval.
